@@ -20,8 +20,8 @@ LEVEL_0_5 = 7
 """Version 0.5.0 adds safeguards for volumes and their backups, the detection of cloned nodes, releases that keep
 the old version during their watch, the routes' `check`, and tasks that wait for their node or their replacement."""
 LEVEL_0_6 = 8
-"""Version 0.6.0 adds the plans of releases, the reasons of stops, and tasks that are prepared before the stop of the
-task that they replace."""
+"""Version 0.6.0 adds the plans of releases, the reasons of stops, the stacks' variables, and tasks that are prepared
+before the stop of the task that they replace."""
 LEVEL = LEVEL_0_6
 """The level of this version."""
 LEVEL_HEADER = "Pyswarm-Feature-Level"

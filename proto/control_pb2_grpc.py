@@ -206,6 +206,11 @@ class ControlStub(object):
                 request_serializer=proto_dot_control__pb2.SubmitReleaseRequest.SerializeToString,
                 response_deserializer=proto_dot_model__pb2.ReleaseResult.FromString,
                 _registered_method=True)
+        self.ChangeEnvironment = channel.unary_unary(
+                '/pyswarm.v1.Control/ChangeEnvironment',
+                request_serializer=proto_dot_control__pb2.ChangeEnvironmentRequest.SerializeToString,
+                response_deserializer=proto_dot_control__pb2.Empty.FromString,
+                _registered_method=True)
         self.SetMaintenance = channel.unary_unary(
                 '/pyswarm.v1.Control/SetMaintenance',
                 request_serializer=proto_dot_control__pb2.SetMaintenanceRequest.SerializeToString,
@@ -436,6 +441,12 @@ class ControlServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ChangeEnvironment(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def SetMaintenance(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -633,6 +644,11 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.SubmitRelease,
                     request_deserializer=proto_dot_control__pb2.SubmitReleaseRequest.FromString,
                     response_serializer=proto_dot_model__pb2.ReleaseResult.SerializeToString,
+            ),
+            'ChangeEnvironment': grpc.unary_unary_rpc_method_handler(
+                    servicer.ChangeEnvironment,
+                    request_deserializer=proto_dot_control__pb2.ChangeEnvironmentRequest.FromString,
+                    response_serializer=proto_dot_control__pb2.Empty.SerializeToString,
             ),
             'SetMaintenance': grpc.unary_unary_rpc_method_handler(
                     servicer.SetMaintenance,
@@ -1573,6 +1589,33 @@ class Control(object):
             '/pyswarm.v1.Control/SubmitRelease',
             proto_dot_control__pb2.SubmitReleaseRequest.SerializeToString,
             proto_dot_model__pb2.ReleaseResult.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ChangeEnvironment(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/pyswarm.v1.Control/ChangeEnvironment',
+            proto_dot_control__pb2.ChangeEnvironmentRequest.SerializeToString,
+            proto_dot_control__pb2.Empty.FromString,
             options,
             channel_credentials,
             insecure,

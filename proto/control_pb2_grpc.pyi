@@ -71,6 +71,7 @@ class ControlStub:
     UpdateRouter: _grpc.UnaryUnaryMultiCallable[_control_pb2.UpdateRouterRequest, _control_pb2.Empty]
     CheckRouterImage: _grpc.UnaryUnaryMultiCallable[_control_pb2.Empty, _control_pb2.Empty]
     SubmitRelease: _grpc.UnaryUnaryMultiCallable[_control_pb2.SubmitReleaseRequest, _model_pb2.ReleaseResult]
+    ChangeEnvironment: _grpc.UnaryUnaryMultiCallable[_control_pb2.ChangeEnvironmentRequest, _control_pb2.Empty]
     SetMaintenance: _grpc.UnaryUnaryMultiCallable[_control_pb2.SetMaintenanceRequest, _control_pb2.Empty]
     CancelRelease: _grpc.UnaryUnaryMultiCallable[_control_pb2.CancelReleaseRequest, _model_pb2.Release]
     InviteNode: _grpc.UnaryUnaryMultiCallable[_control_pb2.InviteNodeRequest, _control_pb2.Empty]
@@ -115,6 +116,7 @@ class ControlAsyncStub(ControlStub):
     UpdateRouter: _aio.UnaryUnaryMultiCallable[_control_pb2.UpdateRouterRequest, _control_pb2.Empty]  # type: ignore[assignment]
     CheckRouterImage: _aio.UnaryUnaryMultiCallable[_control_pb2.Empty, _control_pb2.Empty]  # type: ignore[assignment]
     SubmitRelease: _aio.UnaryUnaryMultiCallable[_control_pb2.SubmitReleaseRequest, _model_pb2.ReleaseResult]  # type: ignore[assignment]
+    ChangeEnvironment: _aio.UnaryUnaryMultiCallable[_control_pb2.ChangeEnvironmentRequest, _control_pb2.Empty]  # type: ignore[assignment]
     SetMaintenance: _aio.UnaryUnaryMultiCallable[_control_pb2.SetMaintenanceRequest, _control_pb2.Empty]  # type: ignore[assignment]
     CancelRelease: _aio.UnaryUnaryMultiCallable[_control_pb2.CancelReleaseRequest, _model_pb2.Release]  # type: ignore[assignment]
     InviteNode: _aio.UnaryUnaryMultiCallable[_control_pb2.InviteNodeRequest, _control_pb2.Empty]  # type: ignore[assignment]
@@ -360,6 +362,13 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _control_pb2.SubmitReleaseRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_model_pb2.ReleaseResult, _abc.Awaitable[_model_pb2.ReleaseResult]]: ...
+
+    @_abc_1.abstractmethod
+    def ChangeEnvironment(
+        self,
+        request: _control_pb2.ChangeEnvironmentRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
 
     @_abc_1.abstractmethod
     def SetMaintenance(

@@ -91,6 +91,7 @@ class Change(_message.Message):
     TEAM_FIELD_NUMBER: _builtins.int
     USER_FIELD_NUMBER: _builtins.int
     GATEWAY_FIELD_NUMBER: _builtins.int
+    ENVIRONMENT_FIELD_NUMBER: _builtins.int
     kind: Global___Change.Kind.ValueType
     @_builtins.property
     def cluster(self) -> _model_pb2.Cluster: ...
@@ -130,6 +131,8 @@ class Change(_message.Message):
     def user(self) -> _model_pb2.User: ...
     @_builtins.property
     def gateway(self) -> _model_pb2.Gateway: ...
+    @_builtins.property
+    def environment(self) -> _model_pb2.Environment: ...
     def __init__(
         self,
         *,
@@ -153,12 +156,13 @@ class Change(_message.Message):
         team: _model_pb2.Team | None = ...,
         user: _model_pb2.User | None = ...,
         gateway: _model_pb2.Gateway | None = ...,
+        environment: _model_pb2.Environment | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "gateway", b"gateway", "image", b"image", "network", b"network", "node", b"node", "notifier", b"notifier", "object", b"object", "path", b"path", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "task", b"task", "team", b"team", "user", b"user", "volume", b"volume"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "environment", b"environment", "gateway", b"gateway", "image", b"image", "network", b"network", "node", b"node", "notifier", b"notifier", "object", b"object", "path", b"path", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "task", b"task", "team", b"team", "user", b"user", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "gateway", b"gateway", "image", b"image", "kind", b"kind", "network", b"network", "node", b"node", "notifier", b"notifier", "object", b"object", "path", b"path", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "task", b"task", "team", b"team", "user", b"user", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "environment", b"environment", "gateway", b"gateway", "image", b"image", "kind", b"kind", "network", b"network", "node", b"node", "notifier", b"notifier", "object", b"object", "path", b"path", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "task", b"task", "team", b"team", "user", b"user", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_object: _TypeAlias = _typing.Literal["cluster", "node", "service", "task", "secret", "config", "network", "attached_container", "volume", "backup_target", "image", "path", "router", "certificate", "release", "notifier", "team", "user", "gateway"]  # noqa: Y015
+    _WhichOneofReturnType_object: _TypeAlias = _typing.Literal["cluster", "node", "service", "task", "secret", "config", "network", "attached_container", "volume", "backup_target", "image", "path", "router", "certificate", "release", "notifier", "team", "user", "gateway", "environment"]  # noqa: Y015
     _WhichOneofArgType_object: _TypeAlias = _typing.Literal["object", b"object"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_object) -> _WhichOneofReturnType_object | None: ...
 
@@ -192,6 +196,7 @@ class StoreSnapshotRecord(_message.Message):
     USER_FIELD_NUMBER: _builtins.int
     GATEWAY_FIELD_NUMBER: _builtins.int
     HISTORY_FIELD_NUMBER: _builtins.int
+    ENVIRONMENT_FIELD_NUMBER: _builtins.int
     level: _builtins.int
     """The first record if the feature level is above 1. Earlier versions of pyswarm refuse a snapshot with this
     record. Otherwise, they would lose the fields that they do not know.
@@ -238,6 +243,8 @@ class StoreSnapshotRecord(_message.Message):
     def user(self) -> _model_pb2.User: ...
     @_builtins.property
     def gateway(self) -> _model_pb2.Gateway: ...
+    @_builtins.property
+    def environment(self) -> _model_pb2.Environment: ...
     def __init__(
         self,
         *,
@@ -263,12 +270,13 @@ class StoreSnapshotRecord(_message.Message):
         user: _model_pb2.User | None = ...,
         gateway: _model_pb2.Gateway | None = ...,
         history: _builtins.bytes = ...,
+        environment: _model_pb2.Environment | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "gateway", b"gateway", "history", b"history", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "notifier", b"notifier", "path", b"path", "record", b"record", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "team", b"team", "user", b"user", "volume", b"volume"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "environment", b"environment", "gateway", b"gateway", "history", b"history", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "notifier", b"notifier", "path", b"path", "record", b"record", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "team", b"team", "user", b"user", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "gateway", b"gateway", "history", b"history", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "notifier", b"notifier", "path", b"path", "record", b"record", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "team", b"team", "user", b"user", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "environment", b"environment", "gateway", b"gateway", "history", b"history", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "notifier", b"notifier", "path", b"path", "record", b"record", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "team", b"team", "user", b"user", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["spec", "cluster", "node", "service", "task", "secret", "config", "level", "network", "attached_container", "volume", "backup_target", "image", "path", "router", "certificate", "release", "notifier", "team", "user", "gateway", "history"]  # noqa: Y015
+    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["spec", "cluster", "node", "service", "task", "secret", "config", "level", "network", "attached_container", "volume", "backup_target", "image", "path", "router", "certificate", "release", "notifier", "team", "user", "gateway", "history", "environment"]  # noqa: Y015
     _WhichOneofArgType_record: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_record) -> _WhichOneofReturnType_record | None: ...
 

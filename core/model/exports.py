@@ -21,6 +21,7 @@ from core.model.container import (
 )
 from core.model.cron import CronResult, CronRun, CronStatus, DroppedTimes
 from core.model.dns import DNSClient, DNSService, DNSZone
+from core.model.environments import Environment
 from core.model.explanation import Explanation, NodeVerdict, Objection
 from core.model.images import (
     AddedImage,
@@ -222,6 +223,7 @@ __all__ = [
     "Endpoint",
     "EndpointMode",
     "EndpointSpec",
+    "Environment",
     "Expiry",
     "Explanation",
     "FailureAction",

@@ -3,6 +3,7 @@
 from core.model.backups import BackupTarget
 from core.model.certificates import Certificate
 from core.model.cluster import Cluster
+from core.model.environments import Environment
 from core.model.images import Image
 from core.model.network import AttachedContainer, Network
 from core.model.node import Node
@@ -36,4 +37,5 @@ StoreObject = (
     | Team
     | User
     | Gateway
+    | Environment
 )

@@ -22,6 +22,18 @@ class Origin:
 
 
 @dataclass(frozen=True, slots=True)
+class ReleaseInputs:
+    """Says what a deployment has read. Paths begin at the project's folder; files outside it have only their names."""
+
+    files: tuple[str, ...] = ()
+    profiles: tuple[str, ...] = ()
+    env_files: tuple[str, ...] = ()
+    has_stored_variables: bool = False
+    has_named_files: bool = False
+    """Whether flags, the shell or the stored variables chose files, and not only the folder's contents."""
+
+
+@dataclass(frozen=True, slots=True)
 class ReleaseOptions:
     is_ordered: bool = False
     """Whether an update waits for all its changed dependencies. It always waits for one-shot services."""
@@ -46,6 +58,7 @@ class ReleaseOptions:
     """The names of the services whose files demand no order. They stop first if there is no room for one more task."""
     accepts_errors: bool = False
     """Whether failed requests only cause a warning."""
+    inputs: ReleaseInputs | None = None
 
 
 @dataclass(frozen=True, slots=True)

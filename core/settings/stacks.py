@@ -8,6 +8,9 @@ from core.settings.labels import STACK
 _LONGEST_PREFIX = MAX_SERVICE_NAME - 7
 """A service's name that is too long is cut to this length, and gets a hash."""
 
+VARIABLE_NAME = r"[\w.\[\]-]+"
+"""The pattern of a name in `.env`, and of a stored variable."""
+
 
 def has_prefix(stack: str, name: str) -> bool:
     """Return whether the name is one that the stack gives its objects, such as `shop_db` or `shop.data`."""

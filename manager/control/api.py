@@ -246,6 +246,12 @@ class LeaderApi(Protocol):
         """Revert the stack's active release. Raises FailedPrecondition if there is none."""
         ...
 
+    async def change_environment(
+        self, stack: str, values: Mapping[str, str], unset: list[str], overwrites: bool
+    ) -> None:
+        """Set and remove stored variables. Without `overwrites`, raise AlreadyExists if one has another value."""
+        ...
+
     async def set_maintenance(self, stack: str, enabled: bool, allow: list[str], by: str) -> None:
         """Start or end the maintenance of the stack's routes. `allow` has the networks that it exempts."""
         ...

@@ -68,6 +68,7 @@ class LeaderCalls:
     update_router = LeaderCall(Api.update_router, WRITE, pb.UpdateRouterRequest, pb.Empty)
     submit_release = LeaderCall(Api.submit_release, REPEATABLE, pb.SubmitReleaseRequest, model.ReleaseResult)
     cancel_release = LeaderCall(Api.cancel_release, WRITE, pb.CancelReleaseRequest, model.Release)
+    change_environment = LeaderCall(Api.change_environment, WRITE, pb.ChangeEnvironmentRequest, pb.Empty)
     set_maintenance = LeaderCall(Api.set_maintenance, REPEATABLE, pb.SetMaintenanceRequest, pb.Empty)
     check_router_image = LeaderCall(Api.check_router_image, READ, pb.Empty, pb.Empty)
     invite_node = LeaderCall(Api.invite_node, READ, pb.InviteNodeRequest, pb.Empty)

@@ -292,7 +292,7 @@ class TeamControl(AdminCalls):
         await self._control.check_stack_routes(specs, removed, secrets)
 
     async def submit_release(self, request: ReleaseRequest, request_id: bytes, dry_run: bool = False) -> ReleaseResult:
-        self._require_stack(request.stack)
+        self.require_stack(request.stack)
         for service in request.services:
             self.require(service.spec.name)
         for network in request.networks:
@@ -307,11 +307,17 @@ class TeamControl(AdminCalls):
         return await self._control.submit_release(request, own_id, dry_run)
 
     async def cancel_release(self, stack: str, by: str = "") -> Release:
-        self._require_stack(stack)
+        self.require_stack(stack)
         return await self._control.cancel_release(stack, by)
 
+    async def change_environment(
+        self, stack: str, values: Mapping[str, str], unset: list[str], overwrites: bool
+    ) -> None:
+        self.require_stack(stack)
+        await self._control.change_environment(stack, values, unset, overwrites)
+
     async def set_maintenance(self, stack: str, enabled: bool, allow: list[str], by: str) -> None:
-        self._require_stack(stack)
+        self.require_stack(stack)
         await self._control.set_maintenance(stack, enabled, allow, by)
 
     async def create_secret_or_config(self, spec: SecretOrConfigSpec, request_id: bytes) -> str:
@@ -399,7 +405,7 @@ class TeamControl(AdminCalls):
         self._on_change(item.spec.name)
         return item.id
 
-    def _require_stack(self, stack: str) -> None:
+    def require_stack(self, stack: str) -> None:
         if stack_of(stack) != stack:
             raise PermissionDenied(f"a team's stack cannot be named {quoted(stack)}: {self._choices}")
         if self._rights.role_for(stack) < Access.DEPLOYER:

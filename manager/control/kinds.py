@@ -15,6 +15,7 @@ from core.model import (
     Certificate,
     Cluster,
     Config,
+    Environment,
     Gateway,
     HostPath,
     Image,
@@ -46,6 +47,7 @@ from manager.state.store.kinds import (
     without_private_keys,
     without_router_keys,
     without_url,
+    without_values,
 )
 from manager.storage import targets
 from manager.storage.paths import commands as paths
@@ -137,6 +139,7 @@ _ALL: tuple[ControlKind[Any], ...] = (
         Certificate, public=without_private_keys, writes=Writes(check_size, certificates.request, certificates.remove)
     ),
     ControlKind(Release),
+    ControlKind(Environment, public=without_values),
     ControlKind(Notifier, public=without_url, writes=_checked_writes(Notifier, notifiers.check_new)),
     ControlKind(Team, writes=_checked_writes(Team, teams.check_spec, teams.check_unused, may_change=True)),
     ControlKind(User, writes=_checked_writes(User, users.check_spec, may_change=True)),

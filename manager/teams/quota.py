@@ -9,6 +9,7 @@ from typing import NamedTuple
 from core.errors import PermissionDenied
 from core.model import (
     Config,
+    Environment,
     Image,
     Network,
     Quota,
@@ -153,11 +154,12 @@ def _by_resource(quota: Quota) -> dict[Resource, int]:
 
 
 def _count_other_objects(view: View, team: TeamSpec) -> int:
-    """Count the team's networks, secrets and configs. All versions of a secret or config count as one."""
+    """Count the team's networks, secrets, configs and stacks with variables. An object's versions count as one."""
     networks = [network.spec.name for network in view.all(Network) if not network.removed]
     secrets = {secret.spec.name for secret in view.all(Secret)}
     configs = {config.spec.name for config in view.all(Config)}
-    return sum(is_own(team, name) for name in (*networks, *secrets, *configs))
+    stacks = [environment.stack for environment in view.all(Environment)]
+    return sum(is_own(team, name) for name in (*networks, *secrets, *configs, *stacks))
 
 
 def _possible_specs(view: View, team: TeamSpec) -> Iterator[ServiceSpec]:

@@ -8,6 +8,7 @@ from itertools import product
 from core.errors import FailedPrecondition, InvalidArgument
 from core.model import (
     Config,
+    Environment,
     Image,
     Network,
     Notifier,
@@ -57,7 +58,7 @@ def check_spec(view: View, spec: TeamSpec) -> None:
 def objects_of(view: View, team: TeamSpec) -> dict[str, list[str]]:
     """Return the names of the team's objects by kind, with the volumes that only nodes know."""
     found = {}
-    for kind in (Service, Network, Secret, Config, Volume, Image):
+    for kind in (Service, Network, Secret, Config, Volume, Image, Environment):
         stored = STORED[kind]
         names = {stored.shown_name(item) for item in view.all(kind)}
         if kind is Volume:

@@ -12,6 +12,7 @@ from core.model import (
     Cluster,
     ClusterSpec,
     Config,
+    Environment,
     Gateway,
     HealthCheck,
     Hook,
@@ -43,7 +44,7 @@ from manager.queries.releases import Specs, packed, unpacked
 from manager.routing.certificates.keeper import names_needed_by
 from manager.state.store import STORED, Store, View
 from manager.state.store.fast_replace import changed
-from manager.state.store.kinds import without_client_secret, without_private_keys
+from manager.state.store.kinds import without_client_secret, without_private_keys, without_values
 from manager.state.store.tables import Tables
 from manager.teams.rights import Rights
 
@@ -99,7 +100,7 @@ class Visible:
                 return self._rights.role_for(item.spec.name)
             case Task():
                 return self._rights.role_for(item.service_name)
-            case Release() if stack_of(item.stack) == item.stack:
+            case Release() | Environment() if stack_of(item.stack) == item.stack:
                 return self._rights.role_for(item.stack)
         return Access.NONE
 
@@ -225,6 +226,8 @@ def _for_viewers(item: StoreObject) -> StoreObject:
         case Volume():
             spec = replace(item.spec, labels=_labels(item.spec.labels))
             return changed(item, spec=spec, mount_labels=_labels(item.mount_labels))
+        case Environment():
+            return without_values(item)
         case Release() if item.specs:
             return changed(item, specs=_packed_specs(item.specs))
     return item

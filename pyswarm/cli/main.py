@@ -29,6 +29,7 @@ _SECTIONS: dict[str, Lazy] = {
     "Deploy": {
         "stack": ("pyswarm.cli.stack", "stack", "Deploy compose files, and manage their releases"),
         "service": ("pyswarm.cli.service", "service", "Manage, scale and debug single services"),
+        "env": ("pyswarm.cli.stack.env", "env", "Keep a stack's variables in the cluster, instead of in .env"),
         "secret": ("pyswarm.cli.secrets_configs", "secret", "Manage secrets"),
         "config": ("pyswarm.cli.secrets_configs", "config", "Manage configs"),
         "route": ("pyswarm.cli.route", "route", "Show the host names of services"),

@@ -13,6 +13,7 @@ from core.model import (
     BackupTarget,
     Certificate,
     Cluster,
+    Environment,
     Gateway,
     HostPath,
     Image,
@@ -35,7 +36,19 @@ from pyswarm.daemon.wire.kinds import SHOWN
 
 WITHOUT_EVENTS = {Cluster, Task, AttachedContainer}
 """Kinds that users do not create, and that have no entry in the API's table."""
-WITH_OWN_HANDLERS = {Node, Service, Network, Volume, Image, HostPath, Router, Certificate, Release, Gateway}
+WITH_OWN_HANDLERS = {
+    Node,
+    Service,
+    Network,
+    Volume,
+    Image,
+    HostPath,
+    Router,
+    Certificate,
+    Release,
+    Gateway,
+    Environment,
+}
 
 
 def missing_parts(kind: Any) -> Iterator[str]:

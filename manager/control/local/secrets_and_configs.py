@@ -1,12 +1,16 @@
-"""The calls for secrets and configs."""
+"""The calls for secrets, configs and the stacks' variables."""
 
+from collections.abc import Mapping
+
+from core.ids import new_id
 from core.model import (
+    Environment,
     Secret,
     SecretOrConfigKind,
     SecretOrConfigSpec,
 )
 from core.model.secrets_and_configs import kind_of
-from manager.control import secrets_and_configs
+from manager.control import environments, secrets_and_configs
 from manager.control.local.base import id_for
 from manager.control.local.objects import ObjectCalls
 from manager.control.references import versions_of
@@ -26,6 +30,12 @@ class SecretAndConfigCalls(ObjectCalls):
     async def update_secret_or_config(self, item_id: str, version: int, spec: SecretOrConfigSpec) -> None:
         validate_labels(spec)
         await self._replicator.update(lambda tx: secrets_and_configs.update(tx, item_id, version, spec))
+
+    async def change_environment(
+        self, stack: str, values: Mapping[str, str], unset: list[str], overwrites: bool
+    ) -> None:
+        await self.check_kind(Environment)
+        await self._replicator.update(lambda tx: environments.change(tx, new_id(), stack, values, unset, overwrites))
 
     async def has_data(self, kind: SecretOrConfigKind, ref: str, data: bytes) -> bool:
         await self._read_barrier()

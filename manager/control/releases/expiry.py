@@ -12,6 +12,7 @@ from core.errors import FailedPrecondition, InvalidArgument, PyswarmError
 from core.ids import IdSource
 from core.model import (
     Config,
+    Environment,
     Expiry,
     Network,
     ReleaseCause,
@@ -114,6 +115,8 @@ def remove_expired(tx: Transaction, stack: str, expiry: Expiry, ids: IdSource, n
         with suppress(PyswarmError):  # it is in use, or was removed with another version
             if is_in_stack(stack, item.spec.name, item.spec.labels):
                 writes_of(type(item)).remove(tx, item.id)
+    if environment := tx.named(Environment, stack):
+        tx.delete(Environment, environment.id)
     left = [name for name in expiry.volumes if _is_left(tx, stack, name)]
     if not left:
         set_expiry(tx, stack, None)

@@ -74,7 +74,7 @@ def check_release(
     """
     if request.options.revert not in list(Revert):
         raise InvalidArgument(f"invalid revert {request.options.revert!r}: use {', '.join(Revert)}")
-    if len(dump(replace(request.options, may_stop_first=()))) > _MAX_OPTIONS:
+    if len(dump(replace(request.options, may_stop_first=(), inputs=None))) > _MAX_OPTIONS:
         raise InvalidArgument(f"a release's message and options can have {format_size(_MAX_OPTIONS)}: shorten them")
     if not (request.services or request.is_rollback or request.options.is_restart):
         raise InvalidArgument("a release needs at least one service")

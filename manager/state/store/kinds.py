@@ -15,6 +15,7 @@ from core.model import (
     Certificate,
     Cluster,
     Config,
+    Environment,
     Gateway,
     HostPath,
     Image,
@@ -167,6 +168,10 @@ def without_client_secret(gateway: Gateway) -> Gateway:
     return changed(gateway, spec=replace(gateway.spec, oidc_client_secret="", terminal=gateway.spec.terminal[:1]))
 
 
+def without_values(environment: Environment) -> Environment:
+    return changed(environment, variables=dict.fromkeys(environment.variables, ""))
+
+
 _ALL: tuple[StoredKind[Any], ...] = (
     StoredKind(Cluster, "cluster"),
     StoredKind(
@@ -268,6 +273,16 @@ _ALL: tuple[StoredKind[Any], ...] = (
         shown_name=lambda _: "gateway",
         labels=lambda _: {},
         watched=without_client_secret,
+    ),
+    StoredKind(
+        Environment,
+        "environment",
+        name=attrgetter("stack"),
+        ignores_case=False,
+        finds_prefixes=False,
+        shown_name=attrgetter("stack"),
+        labels=lambda environment: {STACK: environment.stack},
+        watched=without_values,
     ),
 )
 STORED: Mapping[type[Any], StoredKind[Any]] = {item.kind: item for item in _ALL}

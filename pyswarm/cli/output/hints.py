@@ -7,7 +7,7 @@ import re
 import shlex
 
 _COMMAND = re.compile(
-    r"(?<![^\s`])pyswarm (?=(?:config|image|network|node|notify|secret|service|stack|task|volume) [a-z]"
+    r"(?<![^\s`])pyswarm (?=(?:config|env|image|network|node|notify|secret|service|stack|task|volume) [a-z]"
     r"|(?:ca|update) --|(?:backup|status)(?:`|$))",
     re.MULTILINE,
 )

@@ -25,6 +25,8 @@ Lazy = Mapping[str, tuple[str, str, str]]
 """The keys are names of subcommands. Each value is a module, the command's name in the module, and one line of help."""
 
 _ALIASES = {"list": "ls", "remove": "rm"}
+_NAMING_THE_CLUSTER = ("deploy", "rollback", "restart", "stop", "rm", "prune", "restore", "import", "set", "unset")
+"""The commands that deploy, delete or replace something."""
 
 
 class Command(click.Command):
@@ -51,6 +53,13 @@ class Command(click.Command):
         if ctx.args and not ctx.resilient_parsing:
             raise TooManyArguments("", ctx)
         return rest
+
+    def invoke(self, ctx: click.Context) -> Any:
+        if self.name in _NAMING_THE_CLUSTER:
+            from pyswarm.cli.parsing.host import name_cluster
+
+            name_cluster(ctx)
+        return super().invoke(ctx)
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         flags = [param for param in self.get_params(ctx) if isinstance(param, click.Option)]

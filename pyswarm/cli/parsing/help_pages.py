@@ -24,6 +24,8 @@ EXAMPLES = {
     "context create": ["pyswarm context create shop ssh://root@192.0.2.1 ssh://root@192.0.2.2 ssh://root@192.0.2.3"],
     "context use": ["pyswarm context use shop"],
     "context update": ["pyswarm context update --host-rm ssh://root@192.0.2.1 --host-add ssh://root@192.0.2.4 shop"],
+    "env import": ["pyswarm env import production.env"],
+    "env set": ["pyswarm env set WORKERS=4 LOG_LEVEL=info", "pyswarm env set SECRET_KEY < key-file"],
     "node add": [
         "pyswarm node add root@192.0.2.4 root@192.0.2.5",
         "pyswarm node add --role manager --advertise-addr eth1 admin@192.0.2.2:2222",

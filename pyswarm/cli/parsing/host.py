@@ -44,6 +44,17 @@ def selected_client(ctx: click.Context, may_prompt: bool = True) -> Client:
     return Client(ctx.find_root().params["host"], may_prompt=may_prompt)
 
 
+def name_cluster(ctx: click.Context) -> None:
+    """Print which cluster the command changes, if the user has several."""
+    contexts = Contexts()
+    names = [name for name in contexts.names() if name != DEFAULT or os.path.exists(DEFAULT_SOCKET)]
+    if len(names) < 2 or not isinstance(ctx.obj, Client):
+        return
+    name = context_name(ctx)
+    cluster = f"{name} ({contexts.get(name).hosts[0]})" if name else ctx.obj.host
+    click.echo(f"Cluster: {cluster}", err=True)
+
+
 def _client_for(text: str) -> Client:
     from pyswarm.client.gateway.dialer import Dialer
     from pyswarm.client.gateway.tunnel import GatewayTunnel

@@ -27,7 +27,7 @@ from pyswarm.client.connection import Client
 from pyswarm.client.deployment.checkout import is_in_ci
 from pyswarm.client.deployment.deploy import deploy_stack
 from pyswarm.client.deployment.desired import desired_stack
-from pyswarm.client.deployment.releases import NOTHING_CHANGED, with_cluster_settings
+from pyswarm.client.deployment.releases import NOTHING_CHANGED, variables_for, with_cluster_settings
 from pyswarm.client.deployment.routes import has_routes
 from pyswarm.client.deployment.subset import chosen_part
 from pyswarm.client.inputs.mounts import named_volumes
@@ -64,8 +64,9 @@ def _deploy(client: Client, stack: str, given: Mapping[str, FlagValue]) -> None:
     options, console = options_of(given), Console(given["quiet"])
     if given["detach"] and options.wait:
         raise click.UsageError("--timeout and --rollback-on-failure cannot be used with --detach")
-    files = read_stack(given, stack, wanted=options.services)
     options = with_cluster_settings(client, options, console)
+    stored = variables_for(client, stack, options, console, intent="deploy")
+    files = read_stack(given, stack, wanted=options.services, stored=stored)
     warn_of_mistaken_stack(client, files)
     desired = across_restarts(
         lambda: desired_stack(client, files, stack, options, console), NOTHING_CHANGED, console.warn

@@ -104,11 +104,15 @@ def files_options(command: F) -> F:
 
 
 def read_stack(
-    given: Mapping[str, FlagValue], name: str = "", interpolate: bool = True, wanted: Collection[str] = ()
+    given: Mapping[str, FlagValue],
+    name: str = "",
+    interpolate: bool = True,
+    wanted: Collection[str] = (),
+    stored: Mapping[str, str] | None = None,
 ) -> Stack:
     """Return the stack for the values of the flags that `files_options` adds. Print warnings to standard error.
 
-    The services `wanted`, with short or full names, activate their profiles.
+    The services `wanted`, with short or full names, activate their profiles. `stored` has the cluster's variables.
     """
     paths = _paths(given)
     stack = load(
@@ -121,6 +125,7 @@ def read_stack(
         directory=given["project_directory"] or "",
         env_files=given["env_files"],
         wanted={*wanted, *(service_name(name, key) for key in wanted)},
+        stored=stored,
     )
     for warning in once_each((*stack.warnings, *check(stack))):
         print_text(warning, err=True)

@@ -20,7 +20,7 @@ from pyswarm.cli.volume.notes import print_plan
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.desired import desired_stack, with_placeholder_ids
 from pyswarm.client.deployment.plan import plan_stack
-from pyswarm.client.deployment.releases import with_cluster_settings
+from pyswarm.client.deployment.releases import variables_for, with_cluster_settings
 from pyswarm.client.deployment.subset import chosen_part
 from pyswarm.common import api
 
@@ -43,8 +43,10 @@ show_values_option = click.option(
 @click.pass_context
 def plan(ctx: click.Context, /, stack: str, show_values: bool, **given: FlagValue) -> None:
     client: Client = ctx.obj
-    files, console = read_stack(given, stack, wanted=given["services"]), Console()
+    console = Console()
     options = with_cluster_settings(client, options_of(given), console)
+    stored = variables_for(client, stack, options, console, intent="dry-run")
+    files = read_stack(given, stack, wanted=options.services, stored=stored)
     warn_of_mistaken_stack(client, files)
     desired = desired_stack(client, files, stack, options, console, intent="dry-run")
     desired = chosen_part(client, desired, options.services, console)

@@ -16,7 +16,15 @@ from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.releases import path_of, require_releases, with_cluster_settings
 from pyswarm.client.deployment.rollback import cancel_release
 from pyswarm.client.formatting import ago
-from pyswarm.client.texts.releases import author_of, backups_of, cause_of, changed_services, commit_of, message_of
+from pyswarm.client.texts.releases import (
+    author_of,
+    backups_of,
+    cause_of,
+    changed_services,
+    commit_of,
+    inputs_of,
+    message_of,
+)
 from pyswarm.client.texts.watch import evidence_block, evidence_text
 from pyswarm.common import api
 
@@ -24,7 +32,7 @@ _WITH_CAUSES = 5
 """The causes of failures, evidence and backups of this number of the newest releases are listed below the table."""
 _COLUMNS = ("Release", "State", "Created", "By", "Commit", "Restorable", "Message")
 LISTING = Listing(
-    headings={name: name.upper() for name in (*_COLUMNS, "Changed", "Backups", "Cause", "Evidence")},
+    headings={name: name.upper() for name in (*_COLUMNS, "Changed", "Backups", "Cause", "Evidence", "Inputs")},
     raw={},
     table="\t".join(f"{{{{.{name}}}}}" for name in _COLUMNS),
     quiet="{{.Release}}",
@@ -66,6 +74,7 @@ def _row(release: api.Release) -> Row:
         Backups=backups_of(release),
         Cause=cause_of(release["Cause"]) if "Cause" in release else "",
         Evidence=evidence_text(release),
+        Inputs=inputs_of(release),
     )
 
 

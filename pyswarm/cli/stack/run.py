@@ -24,6 +24,7 @@ from pyswarm.client.connection import Client
 from pyswarm.client.deployment.one_offs import spec_from_files
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.stack_images import Headers, image_of, registry_headers
+from pyswarm.client.environments import stored_variables
 from pyswarm.client.lookups import require_own
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_zero
@@ -81,7 +82,7 @@ def _find_spec(client: Client, service: str, given: Mapping[str, FlagValue]) -> 
         for spec in (specs[name] for name in names if name in specs and specs[name]["Labels"][STACK] == stack):
             return spec, registry_headers(client, image_of(spec), options.with_registry_auth, Console())
         raise NotFound(f"the stack {stack} has no deployed service {service}: to run it from the files, add --build")
-    source = read_stack(given, stack, wanted=[service])
+    source = read_stack(given, stack, wanted=[service], stored=stored_variables(client, stack))
     for key in (key for key in source.services if service_name(stack, key) in names):
         return spec_from_files(client, source, key, options, Console())
     raise NotFound(f"the files of {stack} have no service {service}; they have {', '.join(source.services)}")

@@ -16,6 +16,7 @@ from pyswarm.cli.stack.selection import SELECTION_HELP, select, selection_argume
 from pyswarm.client.compose.output import compose_file
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.explanations import ttl_notes
+from pyswarm.client.environments import stored_variables
 from pyswarm.client.formatting import natural_sort_key
 from pyswarm.client.lookups import resolve_node
 
@@ -67,6 +68,9 @@ def ps(client: Client, /, names: tuple[str, ...], filters: tuple[tuple[str, str]
 @command("config", "Output the final config file, after doing merges and interpolations.")
 @files_options
 @click.option("--skip-interpolation", is_flag=True, help="Skip interpolation and output only merged config.")
-def config(skip_interpolation: bool, **given: FlagValue) -> None:
-    stack = read_stack(given, interpolate=not skip_interpolation)
+@click.option("--stack", "name", default="", help="Use the variables that the cluster stores for this stack.")
+@click.pass_obj
+def config(client: Client, /, name: str, skip_interpolation: bool, **given: FlagValue) -> None:
+    stored = stored_variables(client, name) if name else None
+    stack = read_stack(given, name, interpolate=not skip_interpolation, stored=stored)
     click.echo(compose_file(stack, escape=not skip_interpolation), nl=False)

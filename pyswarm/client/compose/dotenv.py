@@ -1,4 +1,4 @@
-"""Reads `.env`, `env_file` and `label_file` by Compose's rules.
+"""Reads and writes `.env`, `env_file` and `label_file` by Compose's rules.
 
     # a comment
     export NAME=text # a comment      `export` has no effect, and `:` may replace `=`
@@ -14,16 +14,19 @@ from collections import ChainMap
 from collections.abc import Callable, Iterator, Mapping
 from typing import NamedTuple
 
+from core.settings.stacks import VARIABLE_NAME
 from pyswarm.client.compose.document import Place, StackError
 from pyswarm.client.compose.interpolation import MalformedVariable, Substitution, VariableError
 
 _BLANK = "[\t\v\f\r \x85\xa0]*"
 _GAP = re.compile(r"(?:\s+|#[^\n]*)*")
-_NAME = re.compile(rf"(?:export[\t\f\r ]+)?(?P<name>[\w.\[\]-]+){_BLANK}(?:(?P<separator>[=:]){_BLANK}|(?=\n)|\Z)")
+_NAME = re.compile(rf"(?:export[\t\f\r ]+)?(?P<name>{VARIABLE_NAME}){_BLANK}(?:(?P<separator>[=:]){_BLANK}|(?=\n)|\Z)")
 _VALUE = re.compile(r""""((?:\\.|[^"\\])*)"|'((?:\\.|[^'\\])*)'|(?!["'])([^\n]*)""", re.DOTALL)
 _PAIR = re.compile(r"\\(.)", re.DOTALL)
 _ESCAPE = re.compile(r'\\(?:([abfnrtv$"\\])|0([0-9]{0,3}))')
 _ESCAPES = dict(zip('abfnrtv"\\', '\a\b\f\n\r\t\v"\\', strict=True)) | {"$": "$$"}
+_PLAIN = re.compile(r"[\w@%+=:,./-]*", re.ASCII)
+_NEEDS_ESCAPE = re.compile(r'[\x00-\x1f\x7f-\x9f"\\$]')
 _OCTAL = re.compile("[0-3][0-7]{2}")
 
 
@@ -39,6 +42,7 @@ class Assignment(NamedTuple):
     written: str | None
     """The value as it is in the file. None if the line has only a name."""
     has_unset_variable: bool = False
+    has_variables: bool = False
 
     def warnings(self) -> Iterator[str]:
         # The variable's name is left out: it may be the part of a password that follows a dollar sign.
@@ -82,6 +86,20 @@ def assignments(
     return found
 
 
+def line_for(name: str, value: str) -> str:
+    """Return one line from which `assignments` reads this value."""
+    if _PLAIN.fullmatch(value):
+        return f"{name}={value}"
+    if value.isprintable() and "'" not in value and "\\" not in value:
+        return f"{name}='{value}'"
+    return f'{name}="{_NEEDS_ESCAPE.sub(_escaped, value)}"'
+
+
+def _escaped(character: re.Match[str]) -> str:
+    letters = (letter for letter, text in _ESCAPES.items() if text[0] == character[0])
+    return "\\" + next(letters, f"0{ord(character[0]):03o}")
+
+
 def _assignment(
     text: str, position: int, place: Place, variables: Mapping[str, str], substitution: Substitution
 ) -> tuple[Assignment, int]:
@@ -106,7 +124,9 @@ def _assignment(
         value = substitution.apply(value)
     except VariableError as error:
         raise (MalformedLine if isinstance(error, MalformedVariable) else StackError)(place, "", str(error)) from None
-    return Assignment(place, name, value, written[0], bool(substitution.missing)), written.end()
+    return Assignment(
+        place, name, value, written[0], bool(substitution.missing), bool(substitution.found)
+    ), written.end()
 
 
 def _unquoted(text: str, quote: str) -> str:

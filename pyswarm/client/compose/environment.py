@@ -10,6 +10,7 @@ from pyswarm.client.compose.dotenv import Assignment, MalformedLine, assignments
 from pyswarm.client.compose.project import Source, read_file
 from pyswarm.client.compose.readings import Difference, Readings
 from pyswarm.client.compose.section import Section
+from pyswarm.client.compose.stored import StoredVariables
 from pyswarm.client.inputs.env_file import EnvFileError, variables_by_line
 
 _Lines = dict[int, tuple[str, str]]
@@ -32,6 +33,7 @@ class Resolver:
     process_environment: Mapping[str, str]
     escape: bool
     """Whether to write the dollar signs in the files as `$$`."""
+    stored: StoredVariables | None = None
 
     def resolve(self, service: Section) -> None:
         """Replace `env_file` and `label_file` by their contents. Raises StackError."""
@@ -67,6 +69,8 @@ class Resolver:
         self, file: Section, source: Source, variables: Mapping[str, str], earlier: Mapping[str, str]
     ) -> list[tuple[str, str]]:
         path, key = file.text("path"), file.path.rpartition("[")[0]
+        if self.stored is not None and self.stored.replaces(path):
+            return list(self.stored.values.items())
         if file.flag("required") is False and not os.path.exists(path):
             return []
         if file.text("format") not in ("", "raw"):

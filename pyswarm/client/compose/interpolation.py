@@ -65,6 +65,8 @@ class Interpolation:
         self._docker = Substitution(variables, like_docker=True)
         self._compose = Substitution({PROJECT_NAME: project_name, **variables} if project_name else variables)
         self.missing: dict[str, Place] = {}
+        self.found: list[tuple[Place, str]] = []
+        """Each use of a variable that is set."""
 
     def apply(self, value: Any, place: Place, path: str = "") -> Any:
         """Return a copy of `value` with its variables replaced. Keys stay unchanged. Raises StackError."""
@@ -103,6 +105,7 @@ class Interpolation:
                     self._readings.warn(place, path, _NO_PROJECT_NAME if PROJECT_NAME in text else _DEFAULTS)
         for name in own.missing:
             self.missing.setdefault(name, place)
+        self.found += ((place, name) for name in own.found)
         return result
 
 
@@ -115,10 +118,13 @@ class Substitution:
         self._count = self._length = 0
         self.missing: list[str] = []
         """The variables in the last text that are not set and have no default."""
+        self.found: list[str] = []
+        """The variables in the last text that are set."""
 
     def apply(self, text: str) -> str:
         """Raises VariableError."""
         self.missing = []
+        self.found = []
         return self._read(text, 0, 0, used=True, in_braces=False)[0]
 
     def _read(self, text: str, position: int, depth: int, used: bool, in_braces: bool) -> tuple[str, int]:
@@ -194,6 +200,8 @@ class Substitution:
     def _value(self, name: str) -> str | None:
         """Return the variable's value. Raises VariableError if the variables exceed a limit."""
         value = self._variables.get(name)
+        if value is not None:
+            self.found.append(name)
         self._count += 1
         self._length += len(value or "")
         if self._count > MAX_VARIABLES:

@@ -12,13 +12,14 @@ from core.words import shortened
 from pyswarm.client.compose.document import KeyWarning, Place, Table
 from pyswarm.client.compose.environment import Resolver
 from pyswarm.client.compose.names import service_name
-from pyswarm.client.compose.project import Source, find_project
+from pyswarm.client.compose.project import Project, Source, find_project
 from pyswarm.client.compose.reader import SECTIONS, Reader, shown
 from pyswarm.client.compose.routes import secrets_of_routes
 from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.sidecars import Attached, find_sidecars
 from pyswarm.client.compose.start_order import add_linked_services, in_start_order, settle_dependencies
 from pyswarm.client.compose.templates import escape_foreign_templates
+from pyswarm.common import api
 
 __all__ = ["SECTIONS", "Stack", "load", "project_name"]
 
@@ -41,10 +42,11 @@ class Stack:
     extensions: dict[str, Any]
     """The keys that begin with `x-`."""
     variables: Mapping[str, str]
-    """The environment and the file `.env`."""
+    """The environment and the file `.env`, or the stored variables."""
     sources: Mapping[str, Source]
     """How each file was read, by the name in a `Place`."""
     warnings: list[str]
+    inputs: api.ReleaseInputs
     deployed_as: str = ""
     """The stack's name in the cluster, if it is known."""
 
@@ -69,18 +71,20 @@ def load(
     directory: str = "",
     env_files: Sequence[str] = (),
     wanted: Collection[str] = (),
+    stored: Mapping[str, str] | None = None,
 ) -> Stack:
     """Read and merge the compose files `paths`. The path `-` stands for the text `standard_input`.
 
-    `name` is the stack's name, if it is known. See `find_project` for `directory`, `env_files` and empty `paths`.
+    `name` is the stack's name, if known. See `find_project` for `directory`, `env_files`, `stored` and empty `paths`.
     Services whose names in the cluster are in `wanted` activate their profiles. Raises StackError and InvalidArgument.
     """
     warnings: list[str] = []
-    project = find_project(paths, environment, directory, env_files, warnings)
-    reader = Reader(standard_input, interpolate, name, warnings)
+    project = find_project(paths, environment, directory, env_files, warnings, stored)
+    reader = Reader(standard_input, interpolate, name, warnings, project.stored)
     content = reader.read(project)
     defined = content.get("services", {})
     chosen = _profiles(profiles, environment, project.variables)
+    inputs = _inputs_of(project, chosen)
     chosen.update(*(item.get("profiles") or () for key, item in defined.items() if service_name(name, key) in wanted))
     stack = Stack(
         folder=project.folder,
@@ -91,10 +95,16 @@ def load(
         variables=project.variables,
         sources=reader.sources,
         warnings=[],
+        inputs=inputs,
         deployed_as=name,
         **{section: dict(content.get(section, {})) for section in SECTIONS},
     )
-    resolver = Resolver(reader.sources, list(map(shown, project.paths)), environment, escape=not interpolate)
+    if project.stored is not None:
+        definitions = [*stack.secrets.values(), *stack.configs.values()]
+        warnings += project.stored.check_stack(stack.services.values(), definitions)
+    resolver = Resolver(
+        reader.sources, list(map(shown, project.paths)), environment, escape=not interpolate, stored=project.stored
+    )
     for key, service in stack.services.items():
         resolver.resolve(Section(service, f"services.{key}"))
         _complete(Section(service, f"services.{key}"), stack)
@@ -103,7 +113,7 @@ def load(
     add_linked_services(stack.services, like_docker)
     stack.services = in_start_order(stack.services)
     warnings += _remove_unused_without_data(stack)
-    warnings += _unset_variables(reader.missing)
+    warnings += _unset_variables(reader.missing, is_stored=bool(stored))
     stack.warnings = list(dict.fromkeys(warnings))
     return stack
 
@@ -113,14 +123,31 @@ def project_name(paths: Sequence[str], environment: Mapping[str, str], directory
     return Reader("", True, "", []).project_name(find_project(paths, environment, directory, env_files, []))
 
 
-def _unset_variables(places: Mapping[str, Place]) -> Iterator[str]:
+def _inputs_of(project: Project, profiles: set[str]) -> api.ReleaseInputs:
+    def portable(path: str) -> str:
+        """Return a name that is the same in each clone."""
+        full = Path(os.path.realpath(os.path.dirname(path)), os.path.basename(path))
+        name = full.relative_to(project.folder) if full.is_relative_to(project.folder) else full.name
+        return os.fsencode(name).decode(errors="replace")
+
+    return api.ReleaseInputs(
+        Files=list(map(portable, project.paths)),
+        Profiles=sorted(filter(None, profiles)),
+        EnvFiles=list(map(portable, project.env_files)),
+        StoredVariables=project.stored is not None,
+        NamedFiles=project.has_named_files,
+    )
+
+
+def _unset_variables(places: Mapping[str, Place], is_stored: bool) -> Iterator[str]:
     """Yield one warning for each file that uses variables without a value."""
     for file in dict.fromkeys(place.file for place in places.values()):
         first, *others = sorted((name for name in places if places[name].file == file), key=places.__getitem__)
         more = shortened(", ".join(f"{name} (line {places[name].line})" for name in others), 200)
+        advice = f"run `pyswarm env set {first}`, or write" if is_stored else f"write `{first}=VALUE` in .env, or"
         yield (
-            f"{places[first]}: the variable {first} is not set, so it is empty{more and f'; so are {more}'}: write "
-            f"`{first}=VALUE` in .env, or `${{{first}:-}}` if it may be empty"
+            f"{places[first]}: the variable {first} is not set, so it is empty{more and f'; so are {more}'}: "
+            f"{advice} `${{{first}:-}}` if it may be empty"
         )
 
 

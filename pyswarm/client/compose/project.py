@@ -2,15 +2,19 @@
 
 import os
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
 from core.errors import InvalidArgument
-from pyswarm.client.compose.discovery import standard_files
+from pyswarm.client.compose.discovery import NoProject, standard_files
 from pyswarm.client.compose.document import MAX_LENGTH
 from pyswarm.client.compose.dotenv import MalformedLine, assignments
 from pyswarm.client.compose.readings import Readings
+from pyswarm.client.compose.stored import NOT_INTERPOLATED, StoredVariables, require_inside
 from pyswarm.client.inputs.files import read_text
+
+_FILES = "COMPOSE_FILE"
 
 
 class Project(NamedTuple):
@@ -18,6 +22,11 @@ class Project(NamedTuple):
     folder: Path
     """Relative paths in the files begin here."""
     variables: Mapping[str, str]
+    env_files: Sequence[str] = ()
+    """The files from which the variables come."""
+    has_named_files: bool = False
+    """Whether flags, the shell or the stored variables have chosen files, and not only the folder's contents."""
+    stored: StoredVariables | None = None
 
 
 class Source(NamedTuple):
@@ -29,29 +38,86 @@ class Source(NamedTuple):
 
 
 def find_project(
-    paths: Sequence[str], environment: Mapping[str, str], directory: str, env_files: Sequence[str], warnings: list[str]
+    paths: Sequence[str],
+    environment: Mapping[str, str],
+    directory: str,
+    env_files: Sequence[str],
+    warnings: list[str],
+    stored: Mapping[str, str] | None = None,
 ) -> Project:
     """Return the project for the flags of a command. Raises InvalidArgument.
 
-    Without `paths`, the files are those in the variable COMPOSE_FILE, or have standard names. `env_files` replace the
-    file `.env`.
+    Without `paths`, the files are those in the variable COMPOSE_FILE, or have standard names. `env_files` and the
+    stack's `stored` variables replace the file `.env`.
     """
     if directory and not os.path.isdir(directory):
         raise InvalidArgument(f"the project directory {directory} is not a folder")
     env_files = env_files or list(filter(None, environment.get("COMPOSE_ENV_FILES", "").split(",")))
-    has_default = not env_files and environment.get("COMPOSE_DISABLE_ENV_FILE", "").lower() not in ("1", "t", "true")
+    is_disabled = environment.get("COMPOSE_DISABLE_ENV_FILE", "").lower() in ("1", "t", "true")
+    has_default = not (env_files or stored or is_disabled)
     variables = with_env_files(environment, env_files, warnings)
     folder = _real(directory) if directory or not paths else _folder_of(paths[0], warnings)
+    project = Project(paths, folder, variables, env_files, bool(paths or env_files or variables.get(_FILES)))
+    if stored:
+        warnings += _overrides(stored, environment, variables)
+        return _with_stored(project, stored, bool(directory), warnings)
     if has_default:
-        variables = with_dot_env(variables, folder, warnings)
-    if paths:
-        return Project(paths, folder, variables)
-    listed = variables.get("COMPOSE_FILE", "").split(variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep)
-    paths = list(filter(None, listed)) or standard_files(folder, warnings)
-    found = folder if directory else _real(os.path.dirname(paths[0]))
-    if has_default and found != folder:
-        variables = with_dot_env(variables, found, warnings)
-    return Project(paths, found, variables)
+        project = _with_default_file(project, warnings)
+    project = _with_files(project, _listed_files(project.variables), bool(directory), warnings)
+    if has_default and project.folder != folder:
+        project = _with_default_file(project, warnings)
+    return project
+
+
+def _listed_files(variables: Mapping[str, str]) -> list[str]:
+    listed = variables.get(_FILES, "").split(variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep)
+    return list(filter(None, listed))
+
+
+def _with_files(project: Project, listed: Sequence[str], keeps_folder: bool, warnings: list[str]) -> Project:
+    """Give a project without compose files the `listed` ones, or else those with standard names."""
+    if project.paths:
+        return project
+    paths = listed or standard_files(project.folder, warnings)
+    return project._replace(paths=paths, folder=project.folder if keeps_folder else _real(os.path.dirname(paths[0])))
+
+
+def _with_default_file(project: Project, warnings: list[str]) -> Project:
+    variables = with_dot_env(project.variables, project.folder, warnings)
+    return project._replace(variables=variables, env_files=[*project.env_files, *_dot_env_in(project.folder)])
+
+
+def _with_stored(project: Project, stored: Mapping[str, str], keeps_folder: bool, warnings: list[str]) -> Project:
+    """Add the stored variables, and find the compose files. Paths in a stored COMPOSE_FILE begin at the project."""
+    own = project.variables
+    usable = {name: value for name, value in stored.items() if name not in NOT_INTERPOLATED}
+    listed = _listed_files(own)
+    root = project.folder
+    with suppress(NoProject):
+        root = _with_files(project, listed, keeps_folder, []).folder
+    if not project.paths and _FILES not in own:
+        # With ./ in front, the name - does not mean standard input.
+        listed = [os.path.join(os.path.relpath(root), path) for path in _listed_files(stored)]
+        for path in listed:
+            require_inside(root, path, _FILES)
+    project = _with_files(project, listed, keeps_folder, warnings)
+    return project._replace(
+        variables={**usable, **own},
+        has_named_files=project.has_named_files or bool(listed),
+        stored=StoredVariables(stored, root, folders={root, project.folder}, trusted=set(own)),
+    )
+
+
+def _overrides(stored: Mapping[str, str], shell: Mapping[str, str], own: Mapping[str, str]) -> list[str]:
+    """Return warnings with the names of the stored variables for which the shell or a file has another value."""
+    differing = {name for name, value in stored.items() if own.get(name, value) != value}
+    differing.difference_update(NOT_INTERPOLATED)
+    by_source = {"your shell": differing & shell.keys(), "--env-file": differing - shell.keys()}
+    return [
+        f"WARNING: {source} overrides the stored {', '.join(sorted(names))} (but not in `env_file: .env`)"
+        for source, names in by_source.items()
+        if names
+    ]
 
 
 def with_env_files(
@@ -73,9 +139,12 @@ def with_env_files(
 
 def with_dot_env(variables: Mapping[str, str], folder: Path, warnings: list[str]) -> Mapping[str, str]:
     """Add the variables of the file `.env`. A mistake in it is no error, because `docker stack` does not read it."""
+    return with_env_files(variables, _dot_env_in(folder), warnings, tolerant=True)
+
+
+def _dot_env_in(folder: Path) -> list[str]:
     path = str(folder / ".env")
-    exists = os.path.exists(path) and not os.path.isdir(path)
-    return with_env_files(variables, [path] if exists else [], warnings, tolerant=True)
+    return [path] if os.path.exists(path) and not os.path.isdir(path) else []
 
 
 def read_file(path: str) -> str:

@@ -6,13 +6,24 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from core.errors import InvalidArgument
-from pyswarm.client.compose.document import NOT_COMPOSE, Document, KeyPath, Place, StackError, Table, parse, text_of
+from pyswarm.client.compose.document import (
+    NOT_COMPOSE,
+    Document,
+    Items,
+    KeyPath,
+    Place,
+    StackError,
+    Table,
+    parse,
+    text_of,
+)
 from pyswarm.client.compose.interpolation import PROJECT_NAME, Interpolation
 from pyswarm.client.compose.merge import cleared, merged, merged_files, without_repeats
 from pyswarm.client.compose.normal import normal_definition, normal_service, without_empty_values
 from pyswarm.client.compose.project import Project, Source, read_file, with_dot_env, with_env_files
 from pyswarm.client.compose.readings import Difference, Readings, is_for_docker
 from pyswarm.client.compose.relative_paths import absolute, resolve_definition_paths, resolve_service_paths
+from pyswarm.client.compose.stored import StoredVariables
 
 SECTIONS = ("networks", "volumes", "secrets", "configs")
 _MAX_FILES = 100
@@ -32,7 +43,15 @@ class _File(NamedTuple):
 
 
 class Reader:
-    def __init__(self, standard_input: str, interpolate: bool, project_name: str, warnings: list[str]) -> None:
+    def __init__(
+        self,
+        standard_input: str,
+        interpolate: bool,
+        project_name: str,
+        warnings: list[str],
+        stored: StoredVariables | None = None,
+    ) -> None:
+        self._stored = stored
         self._standard_input = standard_input
         self._interpolate = interpolate
         self._project_name = project_name
@@ -97,6 +116,8 @@ class Reader:
         interpolation = Interpolation(source.variables, source.readings, self._project_name)
         content = interpolation.apply(document.content, document.content.place)
         self.missing = {**interpolation.missing, **self.missing}
+        if self._stored is not None:
+            self._stored.note_uses(interpolation.found)
         return Document(content, document.cleared)
 
     def _content(self, document: Document, source: Source, earlier: Table) -> Table:
@@ -131,21 +152,38 @@ class Reader:
         return content.without("include", "models", "version")
 
     def _included(self, item: Any, place: Place, source: Source) -> Table:
-        given = item if isinstance(item, Table) else {"path": item}
-        paths, env_files = (
-            [_local(path, place, "include", source) for path in ([value] if isinstance(value, str) else value)]
-            for value in (given.get("path", ()), given.get("env_file", ()))
-        )
+        given = item if isinstance(item, Table) else Table(place, path=item)
+        paths = self._local_paths(given, "path", "include", source)
+        env_files = self._local_paths(given, "env_file", "include", source)
         if not paths:
             raise StackError(place, "include", "the key path is missing")
-        directory = given.get("project_directory")
-        folder = Path(_local(directory, place, "include", source)) if directory else Path(paths[0]).parent
+        directories = self._local_paths(given, "project_directory", "include", source)
+        folder = Path(directories[0]) if directories else Path(paths[0]).parent
+        variables = source.variables
         if env_files:
-            variables = with_env_files(source.variables, env_files, self._warnings)
-        else:
-            variables = with_dot_env(source.variables, folder, self._warnings)
+            variables = with_env_files(variables, list(filter(self._is_file, env_files)), self._warnings)
+        elif self._is_file(str(folder / ".env")):
+            variables = with_dot_env(variables, folder, self._warnings)
         content = self.read(Project(paths, folder, variables), is_main=False)
         return content.without(*(content.keys() - {"services", *SECTIONS}))
+
+    def _is_file(self, env_file: str) -> bool:
+        """Return False if the stored variables take the file's place."""
+        return self._stored is None or not self._stored.replaces(env_file)
+
+    def _local_paths(self, table: Table, name: str, key: str, source: Source) -> list[str]:
+        """Return the absolute paths for a value that is a path or a list of them. `key` names `table` in errors."""
+        value = table.get(name)
+        items = value if isinstance(value, Items) else Items(table.place_of(name), filter(None, [value]))
+        paths = []
+        for written, place in zip(items, items.places, strict=True):
+            if _REMOTE.match(written):
+                raise StackError(place, key, "pyswarm reads only local files: download the file into the project")
+            path = absolute(written, source.folder, source.variables)
+            if self._stored is not None:
+                self._stored.check_path(path, place)
+            paths.append(path)
+        return paths
 
     def _with_base(
         self, services: Table, name: str, source: Source, paths: Sequence[KeyPath], chain: tuple[tuple[str, str], ...]
@@ -161,9 +199,11 @@ class Reader:
             raise StackError(place, key, f"more than {_MAX_EXTENDS} services extend each other")
         chain = (*chain, (source.readings.file, name))
         own = [path[2:] for path in paths if path[:2] == ("services", name) and path[2:]]
-        given = service["extends"] if isinstance(service["extends"], Table) else {"service": service["extends"]}
-        if given.get("file"):
-            source, documents = self._base_file(_local(given["file"], place, key, source), source)
+        given = (
+            service["extends"] if isinstance(service["extends"], Table) else Table(place, service=service["extends"])
+        )
+        if files := self._local_paths(given, "file", key, source):
+            source, documents = self._base_file(files[0], source)
             services, paths = self._bases(documents, given["service"], source), documents[-1].cleared
         if given["service"] not in services:
             raise StackError(place, f"services.{given['service']}", "there is no such service")
@@ -201,12 +241,6 @@ def _check(content: Table) -> None:
     from pyswarm.client.compose import schema  # `stack ls` and `stack rm` start faster without it.
 
     schema.check(content)
-
-
-def _local(path: str, place: Place, key: str, source: Source) -> str:
-    if _REMOTE.match(path):
-        raise StackError(place, key, "pyswarm reads only local files: download the file into the project")
-    return absolute(path, source.folder, source.variables)
 
 
 def _normal_name(name: str) -> str:

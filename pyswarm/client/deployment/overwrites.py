@@ -1,4 +1,4 @@
-"""Warns if a deployment undoes what someone else has done since: manual scaling, or the release of a newer commit."""
+"""Warns if a deployment undoes earlier work: manual scaling, the release of a newer commit, or the settings."""
 
 from collections.abc import Iterator, Mapping, Sequence
 
@@ -8,9 +8,11 @@ from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.deployment.checkout import is_older_than
 from pyswarm.client.deployment.desired import DesiredStack
 from pyswarm.client.deployment.options import DeployOptions
-from pyswarm.client.deployment.releases import path_of
+from pyswarm.client.deployment.other_settings import may_lack_flags, other_inputs, suspicious_changes
+from pyswarm.client.deployment.releases import NOTHING_CHANGED, path_of
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.errors import unless_not_found
+from pyswarm.client.errors import OperationFailed, unless_not_found
+from pyswarm.client.lookups import specs_of
 from pyswarm.client.texts.releases import commit_of
 from pyswarm.common import api
 
@@ -24,7 +26,7 @@ def warn_of_overwrites(
     options: DeployOptions,
     reporter: Reporter,
 ) -> None:
-    """`existing` has the stack's services by name. Only releases tell what an earlier deployment has set."""
+    """Warn, and ask if flags may be missing. `existing` has the stack's services by name. Raises OperationFailed."""
     if not existing or not options.has_releases:
         return
     path = ApiPath[list[api.Release]](path_of(desired.name, "releases"))
@@ -33,9 +35,31 @@ def warn_of_overwrites(
     for warning in _scaling_warnings(client, desired, existing, releases):
         reporter.warn(f"WARNING: {warning}")
     source = _source_of_present_state(releases)
-    if source is None or "Commit" not in source:
+    if source is None:
         return
-    if is_older_than(desired.source.folder, source["Commit"], source.get("CommitTime", 0)):
+    _warn_of_older_commit(desired, source, reporter)
+    specs = specs_of(existing)
+    for spec in desired.services:
+        for warning in suspicious_changes(specs.get(spec["Name"]), spec):
+            reporter.warn(f"WARNING: {warning}")
+    if "Inputs" in source:
+        _check_inputs(desired.source.inputs, source, options, reporter)
+
+
+def _check_inputs(inputs: api.ReleaseInputs, source: api.Release, options: DeployOptions, reporter: Reporter) -> None:
+    for warning in other_inputs(source, inputs):
+        reporter.warn(f"WARNING: {warning}")
+    if options.ask is None or not may_lack_flags(source["Inputs"], inputs):
+        return
+    if options.ask(f"Release {source['Number']} named its files, and this command does not. Cancel the deployment?"):
+        raise OperationFailed(
+            f"{NOTHING_CHANGED} Name the files with -c and --env-file, or store COMPOSE_FILE and the other variables "
+            "with `pyswarm env import`."
+        )
+
+
+def _warn_of_older_commit(desired: DesiredStack, source: api.Release, reporter: Reporter) -> None:
+    if "Commit" in source and is_older_than(desired.source.folder, source["Commit"], source.get("CommitTime", 0)):
         reporter.warn(
             f"WARNING: this deployment replaces commit {commit_of(source)} of release {source['Number']} with an older "
             "one. If that is not intended, deploy the newest commit; in CI, run one deployment at a time"

@@ -17,6 +17,7 @@ from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.safe_defaults import without_order
 from pyswarm.client.deployment.stack_images import Headers
+from pyswarm.client.environments import stored_variables
 from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.client.failover import Effect
 from pyswarm.client.retry import across_restarts
@@ -46,6 +47,7 @@ def with_cluster_settings(client: Client, options: DeployOptions, reporter: Repo
         policy=policy,
         has_releases=level >= LEVEL_0_4,
         stores_origin=level >= LEVEL_0_5,
+        stores_inputs=level >= LEVEL_0_6,
         has_restarts=level >= LEVEL_0_5,
         has_watch=level >= LEVEL_0_5,
         has_plans=policy == SAFE and level >= LEVEL_0_6,
@@ -57,6 +59,15 @@ def with_cluster_settings(client: Client, options: DeployOptions, reporter: Repo
     if options.accept_errors and level < LEVEL_0_6:
         raise OperationFailed("--accept-errors needs version 0.6.0: update pyswarm on all managers")
     return options
+
+
+def variables_for(
+    client: Client, stack: str, options: DeployOptions, reporter: Reporter, intent: str
+) -> dict[str, str]:
+    """Return the stored variables with which the stack is deployed."""
+    if not options.stores_inputs:
+        return {}
+    return across_restarts(lambda: stored_variables(client, stack, intent), NOTHING_CHANGED, reporter.warn)
 
 
 def require_releases(options: DeployOptions, what: str) -> None:
@@ -78,6 +89,8 @@ def try_release(
     request = dict(_release_of(desired, headers, options))
     if options.has_plans:
         request["MayStopFirst"] = without_order(desired.source, desired.name)
+    if options.stores_inputs:
+        request["Inputs"] = desired.source.inputs
     if not is_dry_run:
         request |= _source_of(desired.source.folder, options)
     try:

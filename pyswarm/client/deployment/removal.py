@@ -9,6 +9,7 @@ from core.words import pluralize
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.deployment.explanations import ttl_notes
 from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.environments import stored_variables
 from pyswarm.client.errors import NOT_FOUND, ApiError, unless_not_found
 from pyswarm.client.failover import Effect
 from pyswarm.client.hazards import check_change
@@ -45,6 +46,7 @@ def remove_stack(
         "Volumes": [{"Name": name, "Action": "remove"} for name in own],
     }
     check_change(client, proposal, reporter.warn_once)
+    has_variables = bool(stored_variables(client, stack))
     folders = folders_used_by(client, services)
     errors = remove_objects(client, "services", services, reporter)
     for collection, items in others.items():
@@ -59,6 +61,8 @@ def remove_stack(
         reporter.warn(line)
     for folder in folders:
         reporter.warn(f"Folder {folder['Path']} stays on {folder['Hostname']}, and the next deployment uses it there")
+    if has_variables:
+        reporter.warn(f"The stored variables stay. To delete them: pyswarm env unset --all --stack {stack}")
     return errors
 
 

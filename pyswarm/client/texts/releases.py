@@ -230,3 +230,19 @@ def ttl_note(stack: str, ttl: int) -> str:
     if not ttl:
         return f"note: after this deployment, stack {stack} has no ttl, and stays until you remove it"
     return f"note: {format_duration(ttl)} after its last deployment, stack {stack} is removed with its volumes' data"
+
+
+def input_texts(inputs: api.ReleaseInputs) -> dict[str, str]:
+    """Return what a deployment has read, with the keys `files`, `profiles` and `variables`."""
+    sources = [*inputs["EnvFiles"], "the stored ones"] if inputs["StoredVariables"] else inputs["EnvFiles"]
+    return {
+        "files": ", ".join(inputs["Files"]),
+        "profiles": ", ".join(inputs["Profiles"]) or "none",
+        "variables": ", ".join(sources) or "only the shell's",
+    }
+
+
+def inputs_of(release: api.Release) -> str:
+    """Return what the release has read, in one line; empty if it has recorded nothing."""
+    texts = input_texts(release["Inputs"]) if "Inputs" in release else {}
+    return "; ".join(f"{kind}: {text}" for kind, text in texts.items())

@@ -294,6 +294,18 @@ class Evidence(TypedDict):
 FirstFailure = TypedDict("FirstFailure", {"Number": int, "RestoreCommands": list[str]})
 
 
+class Environment(TypedDict):
+    Variables: dict[str, str]
+
+
+class ReleaseInputs(TypedDict):
+    Files: list[str]
+    Profiles: list[str]
+    EnvFiles: list[str]
+    StoredVariables: bool
+    NamedFiles: bool
+
+
 class Release(TypedDict):
     """A release. That of a dry run is not stored, and lacks the keys of `Meta`."""
 
@@ -311,6 +323,7 @@ class Release(TypedDict):
     ClientHost: NotRequired[str]
     Commit: NotRequired[str]
     CommitTime: NotRequired[int]
+    Inputs: NotRequired[ReleaseInputs]
     Dirty: NotRequired[bool]
     Message: NotRequired[str]
     IsRollback: NotRequired[bool]

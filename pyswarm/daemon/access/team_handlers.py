@@ -14,7 +14,7 @@ from core.model import Task
 from manager.control.for_teams import TeamControl
 from manager.teams.policy import check_image
 from pyswarm.common.http import as_json, json_response, parse_json, read_body
-from pyswarm.daemon.api.handlers import networks, services, teams
+from pyswarm.daemon.api.handlers import environments, networks, services, teams
 from pyswarm.daemon.http.audit import note
 from pyswarm.daemon.http.caller import CALLER, WHOLE_VIEW
 from pyswarm.daemon.http.errors import rpc
@@ -160,6 +160,12 @@ async def review_stack(request: web.Request) -> web.Response:
     """Compare one of the user's own stacks with its team's settings."""
     request[TEAM_CONTROL].require(request.match_info["stack"])
     return await teams.review(request)
+
+
+async def inspect_environment(request: web.Request) -> web.Response:
+    """Return the variables of one of the user's own stacks."""
+    request[TEAM_CONTROL].require_stack(request.match_info["stack"])
+    return await environments.inspect(request)
 
 
 async def inspect_network(request: web.Request) -> web.StreamResponse:

@@ -16,7 +16,7 @@ _WITHOUT_CHANGE = re.compile(
     r"|containers/[^/]+/(resize|wait)|exec/[^/]+/(resize|start))"  # the line of an exec is that of its creation
     r"|PUT (blobs|builds/pieces)/[^/]+"
 )
-_WITH_DRY_RUN = re.compile(r"POST stacks/[^/]+/(releases|rollback)")
+_WITH_DRY_RUN = re.compile(r"POST stacks/[^/]+/(releases|rollback)|GET stacks/[^/]+/env")
 _ONLY_DRY_RUN = re.compile(r"POST stacks/[^/]+/policy")
 _INTENTS = ("deploy", "remove", "rollback", "run")
 """The changes of a stack that a command begins with a dry run. If that is refused, no other request follows."""
@@ -65,15 +65,15 @@ def call_of(method: str, path: str, is_dry_run: bool = False, intent: str = "") 
     path = _PREFIX.sub("", path, count=1)
     line = f"{method} {path}"
     noun, _, rest = path.partition("/")
+    if _ONLY_DRY_RUN.fullmatch(line) or (is_dry_run and _WITH_DRY_RUN.fullmatch(line)):
+        verb = intent if intent in _INTENTS else "dry-run"
+        return Call(noun, rest.partition("/")[0], verb, is_recorded=False)
     if method in ("GET", "HEAD") and not _RECORDED_READS.fullmatch(line):
         return Call(noun, rest, "read", is_recorded=False)
     if method == "DELETE":
         if noun == "users" and rest.endswith("/tokens"):
             return Call(noun, rest.removesuffix("/tokens"), "revoke", is_recorded=True)
         return Call(noun, rest, "remove", is_recorded=True)
-    if _ONLY_DRY_RUN.fullmatch(line) or (is_dry_run and _WITH_DRY_RUN.fullmatch(line)):
-        verb = intent if intent in _INTENTS else "dry-run"
-        return Call(noun, rest.partition("/")[0], verb, is_recorded=False)
     is_recorded = not _WITHOUT_CHANGE.fullmatch(line)
     default_verb = "read" if method == "GET" else "create"
     ends_with_ref = noun == "port-forward" or (method == "PUT" and noun != "containers")

@@ -12,7 +12,7 @@ from core.model import (
     ReleaseRequest,
     WantedService,
 )
-from core.model.releases import Origin
+from core.model.releases import Origin, ReleaseInputs
 from core.model.requests import Evidence, Regression
 from core.settings.releases import ACTIVE, NO_LIMIT, Action, Revert
 from manager.control.releases.planning import about_service, with_credentials
@@ -69,6 +69,29 @@ def _read_options(fields: Fields, by: str) -> ReleaseOptions:
         by=by,
         is_restart=fields.flag("Restart"),
         origin=read_origin(fields.child("Origin")),
+        inputs=_read_inputs(fields.child("Inputs")),
+    )
+
+
+def _read_inputs(fields: Fields | None) -> ReleaseInputs | None:
+    if fields is None:
+        return None
+    return ReleaseInputs(
+        files=fields.texts("Files"),
+        profiles=fields.texts("Profiles"),
+        env_files=fields.texts("EnvFiles"),
+        has_stored_variables=fields.flag("StoredVariables"),
+        has_named_files=fields.flag("NamedFiles"),
+    )
+
+
+def _show_inputs(inputs: ReleaseInputs) -> api.ReleaseInputs:
+    return api.ReleaseInputs(
+        Files=list(inputs.files),
+        Profiles=list(inputs.profiles),
+        EnvFiles=list(inputs.env_files),
+        StoredVariables=inputs.has_stored_variables,
+        NamedFiles=inputs.has_named_files,
     )
 
 
@@ -109,6 +132,7 @@ def show_release(release: Release, details: Mapping[str, api.ReleaseProgress], w
             ClientHost=options.client_host,
             Commit=options.commit,
             CommitTime=options.commit_time,
+            Inputs=_show_inputs(options.inputs) if options.inputs else None,
             Dirty=options.is_dirty,
             Message=options.message,
             IsRollback=release.is_rollback,

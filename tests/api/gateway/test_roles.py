@@ -131,6 +131,19 @@ async def test_no_response_shows_another_team(gateway: RunningGateway) -> None:
             assert MARKER in path or MARKER not in text, path
 
 
+@pytest.mark.usefixtures("stacks", "late_clock")
+async def test_only_deployers_of_a_stack_read_and_change_its_variables(gateway: RunningGateway, pyswarm) -> None:
+    await pyswarm("env", "set", "--stack", "blog", "KEY=blog-stored")
+    session = await gateway.session(await gateway.add_user("ana", "deployer:shop", "viewer:blog"))
+    change = {"Set": {"NEW": "new-stored"}}
+    for stack, statuses in {"shop": [204, 200], "blog": [403, 403], "shop_x": [403, 403]}.items():
+        path = f"/pyswarm/stacks/{stack}/env"
+        assert [(await call(session, method, path, change))[0] for method in ("POST", "GET")] == statuses
+    seen = await all_reads(session, ["shop", "blog"])
+    assert [path for path, (_, text) in seen.items() if "-stored" in text] == ["/pyswarm/stacks/shop/env"]
+    assert "NEW" in seen["/pyswarm/audit"][1]
+
+
 @pytest.mark.usefixtures("stacks")
 async def test_no_write_reaches_another_team(gateway: RunningGateway) -> None:
     session = await gateway.session(await gateway.add_user("ana", "deployer:shop", "viewer:blog"))

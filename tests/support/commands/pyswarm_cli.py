@@ -54,7 +54,8 @@ async def _run_in_fork(arguments: Sequence[str], environment: Mapping[str, str],
 
 class PyswarmCli:
     def __init__(self, path: Path) -> None:
-        self._environment = {"PATH": os.environ["PATH"], "PYSWARM_HOST": f"unix://{path}", "HOME": str(path.parent)}
+        self.host = f"unix://{path}"
+        self._environment = {"PATH": os.environ["PATH"], "PYSWARM_HOST": self.host, "HOME": str(path.parent)}
 
     async def run(self, *arguments: str, stdin: str = "", environment: Mapping[str, str] | None = None) -> Result:
         """Run the command in a fork of the command server.

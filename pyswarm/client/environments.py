@@ -1,0 +1,30 @@
+"""The calls for the variables that the cluster stores for a stack."""
+
+from collections.abc import Mapping, Sequence
+
+from core.levels import LEVEL_0_6
+from pyswarm.client.connection import ApiPath, Client, path_to
+from pyswarm.client.errors import FORBIDDEN, NOT_FOUND, ApiError
+from pyswarm.common import api
+
+
+def stored_variables(client: Client, stack: str, intent: str = "") -> dict[str, str]:
+    """Return the variables; none for an older daemon. `intent` names a refusal in the audit trail, such as `deploy`."""
+    query = {"dryRun": True, "intent": intent} if intent else None
+    try:
+        return client.get(ApiPath[api.Environment](_path(stack)), query)["Variables"]
+    except ApiError as error:
+        if error.status == NOT_FOUND or (error.status == FORBIDDEN and client.feature_level() < LEVEL_0_6):
+            return {}
+        raise
+
+
+def change_variables(
+    client: Client, stack: str, values: Mapping[str, str], unset: Sequence[str] = (), overwrites: bool = True
+) -> None:
+    client.require_level(LEVEL_0_6, "`pyswarm env`")
+    client.post(_path(stack), {"Set": values, "Unset": unset, "Overwrite": overwrites})
+
+
+def _path(stack: str) -> str:
+    return f"{path_to('/pyswarm/stacks', stack)}/env"

@@ -1,0 +1,163 @@
+"""A stack's stored variables take the place of `.env`, and a deployment with other settings warns first."""
+
+import asyncio
+import json
+from io import BytesIO
+from pathlib import Path
+
+import pytest
+
+from core.model import Environment
+from manager.state.backup import read_copy, write_copy
+
+FLAGS = ("--resolve-image=never", "--detach")
+PRODUCTION = ("-c", "compose.yaml", "-c", "prod.yaml", "--env-file", "prod.env")
+FILES = {
+    "compose.yaml": """
+services:
+  web: {image: web, environment: {KEY: "${KEY:-}"}, secrets: [key]}
+  db: {image: db}
+  worker: {image: web, profiles: [jobs], env_file: .env}
+secrets: {key: {environment: TOKEN}}
+""",
+    "compose.override.yaml": "services: {db: {ports: ['5432:5432']}}",
+    "prod.yaml": "services: {web: {deploy: {replicas: 2}}}",
+    "prod.env": "KEY='s3cret $1'\nTOKEN=s3cret-token\n",
+    ".env": "TOKEN=laptop\nDEBUG=1\n",
+}
+
+
+@pytest.fixture(autouse=True)
+def project(cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    folder = tmp_path / "shop"
+    (folder / "src").mkdir(parents=True)
+    for name, text in FILES.items():
+        (folder / name).write_text(text)
+    monkeypatch.chdir(folder)
+    return folder
+
+
+def spec_of(cluster, key: str):
+    return cluster.store.service_by_name(f"shop_{key}").spec
+
+
+def stored(cluster) -> dict[str, str]:
+    return dict(cluster.store.named(Environment, "shop").variables)
+
+
+async def test_laptop_and_fresh_clone_both_deploy_production(pyswarm, cluster, project, monkeypatch) -> None:
+    imported = await pyswarm("env", "import", "prod.env")
+    assert "next `pyswarm deploy`" in imported.stdout
+    assert "your .env also has DEBUG" in imported.stderr
+    await pyswarm("env", "set", "COMPOSE_FILE=compose.yaml:prod.yaml", "COMPOSE_PROFILES=jobs")
+    await pyswarm("deploy", *FLAGS)
+    assert (spec_of(cluster, "web").replicas, spec_of(cluster, "web").task.container.env) == (2, ("KEY=s3cret $1",))
+    assert dict(text.split("=") for text in spec_of(cluster, "worker").task.container.env) == stored(cluster)
+    assert cluster.store.secret_by_name("shop_key").spec.data == b"s3cret-token"
+    (project / ".env").unlink()
+    monkeypatch.chdir(project / "src")
+    planned = await pyswarm("stack", "plan", *FLAGS)
+    assert (planned.lines, "WARNING" in planned.stderr) == (["No changes."], False)
+
+
+async def test_only_export_shows_values(pyswarm) -> None:
+    results = [await pyswarm("env", "import", "prod.env"), await pyswarm("deploy", *FLAGS)]
+    results.append(await pyswarm("env", "set", "KEY", stdin="new s3cret\r\n"))
+    for command in (("env", "ls"), ("stack", "plan", *FLAGS), ("env", "import", "prod.env")):
+        results.append(await pyswarm.run(*command))
+        assert "KEY" in results[-1].stdout + results[-1].stderr
+    results.append(await pyswarm.run("env", "set", "KEY", "s3cret"))
+    assert [result for result in results if "s3cret" in result.stdout + result.stderr] == []
+    assert (await pyswarm("env", "export")).lines == ["KEY='new s3cret'", "TOKEN=s3cret-token"]
+
+
+async def test_shell_and_env_file_win_and_are_named(pyswarm, cluster) -> None:
+    await pyswarm("env", "import", "prod.env")
+    done = await pyswarm.run("deploy", *FLAGS, "--env-file=.env", environment={"KEY": "mine"})
+    assert "your shell overrides the stored KEY" in done.stderr
+    assert "--env-file overrides the stored TOKEN" in done.stderr
+    assert spec_of(cluster, "web").task.container.env == ("KEY=mine",)
+    assert cluster.store.secret_by_name("shop_key").spec.data == b"laptop"
+
+
+async def test_changes_of_several_people_are_all_kept(pyswarm, cluster) -> None:
+    await asyncio.gather(*(pyswarm("env", "set", f"{name}=1") for name in "ABCD"))
+    edited = (await pyswarm("env", "export")).stdout + "E=1\n"
+    await pyswarm("env", "set", "A=2")
+    refused = await pyswarm.run("env", "import", "-", stdin=edited)
+    assert (refused.exit, "other values for A:" in refused.stderr) == (1, True)
+    assert stored(cluster) == {"A": "2", "B": "1", "C": "1", "D": "1"}
+    await pyswarm("env", "import", "--overwrite", "-", stdin=edited)
+    assert stored(cluster) == dict.fromkeys("ABCDE", "1")
+
+
+@pytest.mark.parametrize(
+    ("encoding", "line_end"), [("utf-8", "\r\n"), ("utf-8-sig", "\n"), ("utf-16", "\r\n"), ("utf-8", "\r")]
+)
+async def test_import_reads_files_as_editors_save_them(pyswarm, cluster, project, encoding, line_end) -> None:
+    text = '# a comment\nexport A = ä \n\nB="one\ntwo"\nC=${A}x # more'
+    (project / "file").write_bytes(text.replace("\n", line_end).encode(encoding))
+    assert "the variables in C were replaced now" in (await pyswarm("env", "import", "file")).stderr
+    assert stored(cluster) == {"A": "ä", "B": "one\ntwo", "C": "äx"}
+
+
+@pytest.mark.parametrize(
+    ("text", "error"),
+    [
+        ("A=1\nB='s3cret", "standard input:2: a closing quote"),
+        ("A=1\nB=-----BEGIN KEY-----\ns3cret=\n-----END KEY-----", "standard input:4: invalid variable name"),
+        ('A=1\nB="s3cret\\0000"', "B has a null character"),
+        ("A=1\nB=" + "s3cret" * 90_000, "in total"),
+        ("# nothing", "has no variables"),
+    ],
+    ids=["quote", "several lines", "null", "size", "empty"],
+)
+async def test_bad_file_changes_nothing(pyswarm, cluster, text: str, error: str) -> None:
+    refused = await pyswarm.run("env", "import", "-", stdin=text)
+    assert (refused.exit, error in refused.stderr, "s3cret" in refused.stderr) == (1, True, False), refused.stderr
+    assert not list(cluster.store.all(Environment))
+
+
+async def test_variables_are_in_backups_and_outlive_the_stack(pyswarm, cluster) -> None:
+    await pyswarm("env", "import", "prod.env")
+    await pyswarm("deploy", *FLAGS)
+    assert "pyswarm env unset --all --stack shop" in (await pyswarm("stack", "rm", "shop")).stderr
+    backup = read_copy(BytesIO(b"".join(write_copy(cluster.store, "a long passphrase"))), "a long passphrase")
+    assert backup.named(Environment, "shop").variables["TOKEN"] == "s3cret-token"
+    assert (await pyswarm.run("env", "unset", "KEY", "TOKN")).exit == 1
+    assert "KEY" in stored(cluster)
+    await pyswarm("env", "unset", "--all", "--stack", "shop")
+    assert not list(cluster.store.all(Environment))
+
+
+async def test_script_with_the_laptops_files_is_warned_and_goes_on(pyswarm, cluster) -> None:
+    await pyswarm("deploy", *FLAGS, *PRODUCTION)
+    assert "WARNING" not in (await pyswarm("stack", "plan", *FLAGS, *PRODUCTION)).stderr
+    for command in ("plan", "deploy"):
+        warnings = (await pyswarm.run("stack", command, *FLAGS, "--profile=jobs")).stderr
+        assert "compose.yaml, compose.override.yaml instead of compose.yaml, prod.yaml" in warnings
+        assert "jobs instead of none" in warnings
+        assert ".env instead of prod.env" in warnings
+        assert "publishes port 5432 of shop_db" in warnings
+        assert "empties KEY in shop_web" in warnings
+    first = json.loads((await pyswarm("stack", "releases", "--format=json")).lines[1])
+    assert first["Inputs"] == "files: compose.yaml, prod.yaml; profiles: none; variables: prod.env"
+
+
+@pytest.mark.parametrize(("keys", "code", "replicas"), [(b"\n", 1, 2), (b"n\n", 0, 1)])
+async def test_person_who_names_no_files_is_asked(pyswarm, cluster, keys: bytes, code: int, replicas: int) -> None:
+    await pyswarm("deploy", *FLAGS, *PRODUCTION)
+    async with pyswarm.on_a_terminal("deploy", *FLAGS) as terminal:
+        await terminal.shows("Cancel the deployment?")
+        terminal.press(keys)
+        assert await terminal.ended() == code
+    assert (spec_of(cluster, "web").replicas or 1) == replicas
+
+
+async def test_commands_that_deploy_or_delete_name_one_of_several_clusters(pyswarm, tmp_path) -> None:
+    assert "Cluster:" not in (await pyswarm("deploy", *FLAGS)).stderr
+    for name in ("staging", "production"):
+        await pyswarm("context", "create", name, pyswarm.host)
+    assert not (await pyswarm("-c", "production", "stack", "ls")).stderr
+    for command in (("deploy", *FLAGS), ("stack", "rm", "shop")):
+        assert (await pyswarm("-c", "production", *command)).stderr.startswith("Cluster: production (unix://")

@@ -34,6 +34,7 @@ def test_table_contains_all_calls_except_logs():
             "add_secret_or_config_version",
             {"kind": Config, "ref": "c", "data": b"x", "request_id": b"1", "keep_services": True, "by": "root on m1"},
         ),
+        ("change_environment", {"stack": "s", "values": {"A": "1", "B": ""}, "unset": ["C"], "overwrites": True}),
         ("remove_secret_or_config", {"kind": Secret, "ref": ""}),
     ],
 )

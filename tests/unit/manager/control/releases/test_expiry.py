@@ -9,6 +9,7 @@ from core.errors import FailedPrecondition, InvalidArgument
 from core.model import (
     Config,
     ConfigSpec,
+    Environment,
     LocalVolume,
     Mount,
     NodeState,
@@ -21,7 +22,7 @@ from core.model import (
     VolumeOptions,
 )
 from core.settings.labels import STACK
-from manager.control import services
+from manager.control import environments, services
 from manager.queries.releases import expiry_of
 from manager.server.recovery import with_first_node
 from tests.support.memory.releases import release_of, request_for, submit
@@ -198,3 +199,11 @@ def test_volumes_of_a_removed_stack_expire_unless_another_client_creates_it_agai
     cluster.wait(HOUR)
     expected = (set(), {"shop_db"}) if is_replaced else ({"shop_data"}, set())
     assert (cluster.deletions(), cluster.service_names()) == expected
+
+
+def test_stored_variables_expire_with_their_stack(cluster: Preview):
+    for stack in ("shop", "blog"):
+        cluster.write(lambda tx, stack=stack: environments.change(tx, stack, stack, {"A": "1"}, (), overwrites=True))
+    cluster.release(ttl=TTL)
+    cluster.wait(HOUR + 60)
+    assert [item.stack for item in cluster.store.all(Environment)] == ["blog"]

@@ -1,4 +1,4 @@
-"""A pytest plugin that decides which worker of a parallel run gets which test file.
+"""A pytest plugin that decides which machine, and which worker of a parallel run, gets which test file.
 
 Tests on the lab's hosts mostly wait, and all other tests mostly compute. So half of the workers begin with the former,
 and half with the latter. Otherwise the lab tests would run last, and all workers would wait at the same time.
@@ -6,6 +6,9 @@ In each half, the slowest files run first, so that no worker still runs one when
 """
 
 import json
+import re
+import zlib
+from argparse import ArgumentTypeError
 from collections import Counter
 from collections.abc import Iterator
 from itertools import chain
@@ -19,11 +22,19 @@ from tests.progress import file_of
 _SLOW_SECONDS = 20
 _LAB = "tests/e2e/"
 _DURATIONS = Path(__file__).with_name("durations.json")
-"""The seconds that each file took, by tier."""
+"""The seconds that each file took, by tier. `TIER setup` has the part of them that its fixtures took."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--record-durations", action="store_true", help=f"update the files that ran in {_DURATIONS.name}")
+    parser.addoption("--shard", type=_read_shard, metavar="I/N", help="run the I-th of N parts of equal duration")
+
+
+def _read_shard(text: str) -> tuple[int, int]:
+    found = re.fullmatch(r"(\d{1,3})/(\d{1,3})", text)
+    if not found or not 1 <= int(found[1]) <= int(found[2]):
+        raise ArgumentTypeError("write it like 1/2 or 2/2")
+    return int(found[1]), int(found[2])
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -34,8 +45,10 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Iterator[None]:
-    """In a worker, sort the files by their durations."""
+    """Keep the files of the shard. In a worker, sort them by their durations."""
     yield
+    if shard := config.getoption("shard"):
+        items[:] = _of_shard(items, _recorded(config), *shard)
     if not hasattr(config, "workerinput"):
         return
     seconds = _expected_seconds(config, items)
@@ -51,6 +64,26 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     items.sort(key=place)
 
 
+def _of_shard(items: list[pytest.Item], seconds: dict[str, float], number: int, count: int) -> list[pytest.Item]:
+    """Return a shard's tests. A file's shard does not depend on `items`, which are fewer after an interruption."""
+    totals = [0.0] * count
+    shards = {file: zlib.crc32(file.encode()) % count for file in (file_of(item.nodeid) for item in items)}
+    for file in sorted(seconds, key=lambda file: (-seconds[file], file)):
+        shards[file] = totals.index(min(totals))
+        totals[shards[file]] += seconds[file]
+    return [item for item in items if shards[file_of(item.nodeid)] == number - 1]
+
+
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    """Let an empty shard pass, since a tier can have fewer files than shards."""
+    if session.config.getoption("shard") and session.exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
+        session.exitstatus = pytest.ExitCode.OK
+
+
+def _recorded(config: pytest.Config) -> dict[str, float]:
+    return json.loads(_DURATIONS.read_text()).get(config.getoption("tier", None), {})
+
+
 def _expected_seconds(config: pytest.Config, items: list[pytest.Item]) -> dict[str, float]:
     """Return each file's recorded duration. A file without one counts as slow, or as long as its largest timeout."""
     estimates: dict[str, float] = {}
@@ -58,16 +91,15 @@ def _expected_seconds(config: pytest.Config, items: list[pytest.Item]) -> dict[s
         file = file_of(item.nodeid)
         timeouts = [mark.args[0] for mark in item.iter_markers("timeout")]
         estimates[file] = max([estimates.get(file, _SLOW_SECONDS), *timeouts])
-    recorded = json.loads(_DURATIONS.read_text())
-    return estimates | recorded.get(config.getoption("tier", None), {})
+    return estimates | _recorded(config)
 
 
-def _record(config: pytest.Config, seconds: Counter[str]) -> None:
-    """Store the durations of the files that ran, and forget deleted files."""
+def _record(config: pytest.Config, key: str, seconds: Counter[str], least: float = 0) -> None:
+    """Store the durations of the files that ran, and forget deleted files and durations below `least`."""
     recorded = json.loads(_DURATIONS.read_text())
-    tier = config.getoption("tier")
-    files = {**recorded.get(tier, {}), **seconds}
-    recorded[tier] = {file: round(total, 1) for file, total in files.items() if (config.rootpath / file).exists()}
+    files = {**recorded.get(key, {}), **seconds}
+    existing = {file: total for file, total in files.items() if (config.rootpath / file).exists()}
+    recorded[key] = {file: round(total, 1) for file, total in existing.items() if total >= least}
     _DURATIONS.write_text(json.dumps(recorded, indent=1, sort_keys=True) + "\n")
 
 
@@ -76,14 +108,18 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
     if hasattr(config, "workerinput"):
         return
     seconds: Counter[str] = Counter()
+    setup: Counter[str] = Counter()
     for report in chain.from_iterable(terminalreporter.stats.values()):
         if isinstance(report, pytest.TestReport):
             seconds[file_of(report.nodeid)] += report.duration
+            setup[file_of(report.nodeid)] += 0 if report.when == "call" else report.duration
     for file, total in seconds.most_common():
         if total >= _SLOW_SECONDS:
-            terminalreporter.write_line(f"took {total:4.0f} s: {file}")
+            terminalreporter.write_line(f"took {total:4.0f} s: {file} (setup {setup[file]:.0f} s)")
     if config.getoption("record_durations"):
-        _record(config, seconds)
+        tier = config.getoption("tier")
+        _record(config, tier, seconds)
+        _record(config, f"{tier} setup", setup, least=1)
 
 
 @pytest.hookimpl(optionalhook=True)

@@ -17,15 +17,22 @@ jobs:
         with: {python-version: "${{ matrix.python }}"}
       - run: scripts/test --quick
         env: {PYTHON: "python${{ matrix.python }}"}
-  merge:
-    needs: quick
+  main:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 30
     steps:
       - uses: actions/checkout@v5
       - run: sudo CI=1 scripts/test
+  merge:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix: {shard: [1, 2, 3]}
+    steps:
+      - uses: actions/checkout@v5
       # Without CI, because Ubuntu has no packages of Chromium and Vagrant, whose tests are skipped.
-      - run: sudo scripts/test --merge
+      - run: sudo scripts/test --merge --shard ${{ matrix.shard }}/3
   site:
     runs-on: ubuntu-24.04
     timeout-minutes: 10

@@ -121,3 +121,26 @@ def test_slowest_files_run_first_and_users_of_the_shared_cluster_together(projec
     assert after["quick"] == {"kept": 1}
     assert after["merge"].keys() == before.keys() - {"tests/e2e/test_deleted.py"}
     assert not after["merge"].items() & before.items()
+
+
+def test_time_of_fixtures_is_recorded_apart(project):
+    fixture = "import pytest, time\n@pytest.fixture\ndef hosts(): time.sleep(1)\ndef test_it(hosts): pass\n"
+    (project / "tests/e2e/test_b.py").write_text(fixture)
+    run(project, "--tier=merge", "--record-durations", "tests/e2e")
+    assert "tests/e2e/test_b.py" in json.loads((project / "tests/durations.json").read_text())["merge setup"]
+
+
+def test_shards_divide_the_files_by_their_durations_even_after_an_interruption(project):
+    def files_of(shard: str, *more: str) -> set[str]:
+        done = run(project, "--tier=merge", "--shard", shard, "tests/e2e", *more)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return set(re.findall(r"^PASSED tests/e2e/test_(\w)", done.stdout, re.MULTILINE))
+
+    for name in "cx":
+        (project / f"tests/e2e/test_{name}.py").write_text(LAB)
+    seconds = {f"tests/e2e/test_{name}.py": value for name, value in {"b": 40, "c": 100, "d": 50}.items()}
+    (project / "tests/durations.json").write_text(json.dumps({"merge": seconds}))
+    first, second = files_of("1/2"), files_of("2/2")
+    assert (first - {"x"}, first ^ second) == ({"c"}, set("bcdx"))
+    assert files_of("1/2", "--ignore=tests/e2e/test_c.py", "--ignore=tests/e2e/test_x.py") == set()
+    assert "write it like 1/2" in run(project, "--shard=0/2").stderr

@@ -1,8 +1,9 @@
 """Reads the secret of a backup target, which has restic's environment variables."""
 
 import re
-from base64 import b64decode
+from base64 import b64decode, b64encode
 from collections.abc import Mapping
+from contextlib import suppress
 
 from core.errors import InvalidArgument
 from core.text import decode_text
@@ -12,6 +13,8 @@ SSH_KEY = "SSH_KEY"
 SSH_KNOWN_HOSTS = "SSH_KNOWN_HOSTS"
 SSH_FILES = (SSH_KEY, SSH_KNOWN_HOSTS)
 """These variables are for ssh, and have the content of a file in Base64."""
+_KEY_BLOCK = re.compile(r"-----BEGIN ([A-Z]+ |)PRIVATE KEY-----\n(.+)\n-----END \1PRIVATE KEY-----\n", re.DOTALL)
+_WITHOUT_CIPHER = b64encode(b"openssh-key-v1\0\0\0\0\4none\0").decode()
 _COMMENT = re.compile(r"\s#")
 _LINE = re.compile(r"(?:export\s+)?([A-Za-z_][A-Za-z0-9_]*)\s*=\s*(.*)")
 _QUOTED = re.compile(r"""(["'])(.*?)\1(?:\s+#.*)?""")
@@ -74,11 +77,29 @@ def _ssh_file(name: str, value: str) -> bytes:
         content = b64decode(value, validate=True)
     except ValueError:
         content = b""
+    content = _as_ssh_reads(content)
     if not content:
         raise InvalidArgument(f"{name} takes a file's content in Base64: use the output of `base64 -w0 FILE`")
     if name == SSH_KEY and b"PRIVATE KEY" not in content:
         raise InvalidArgument(f"{name} is not a private key: use the key's file without the ending .pub")
     return content
+
+
+def _as_ssh_reads(content: bytes) -> bytes:
+    """Return the file without what editors add and ssh rejects, and with a final line feed."""
+    with suppress(InvalidArgument):  # a comment may have any encoding
+        content = decode_text(content, "the file").encode()
+    return b"".join(line.strip() + b"\n" for line in content.splitlines() if line.strip())
+
+
+def check_ssh_key(key: bytes) -> None:
+    """Raise InvalidArgument if ssh cannot load a key from `ssh_files` by itself."""
+    text = key.decode(errors="replace")
+    block = _KEY_BLOCK.match(text)
+    if block is None:
+        raise InvalidArgument(f"{SSH_KEY} is damaged: it must go from a line -----BEGIN to a line -----END")
+    if "ENCRYPTED" in text or (block[1] == "OPENSSH " and not block[2].startswith(_WITHOUT_CIPHER)):
+        raise InvalidArgument(f"{SSH_KEY} has a passphrase: remove it from a copy with `ssh-keygen -p -N '' -f FILE`")
 
 
 def _variable(line: str) -> tuple[str, str]:

@@ -164,7 +164,11 @@ def _passphrase(source: str, twice: bool) -> str:
         text = click.prompt("Passphrase", hide_input=True, confirmation_prompt=twice, err=True)
     else:
         raise click.ClickException("cannot ask for the passphrase without a terminal: give --passphrase-file FILE")
-    return text.rstrip("\r\n")
+    passphrase = text.rstrip("\r\n")
+    if not passphrase:
+        where = "standard input" if source == STDIN else source
+        raise click.ClickException(f"the first line of {where} is empty: put the passphrase there")
+    return passphrase
 
 
 def _headers(passphrase: str) -> dict[str, str]:

@@ -138,7 +138,7 @@ async def test_passphrase_is_required(pyswarm, file, tmp_path):
     assert "give --passphrase-file FILE" in none.stderr
     missing = await pyswarm.run("backup", "--passphrase-file", str(tmp_path / "none"), str(file))
     assert "cannot read the passphrase from" in missing.stderr
-    for passphrase, complaint in (("", "must hold the backup's passphrase"), ("short", "at least 12 characters")):
+    for passphrase, complaint in (("\nlater", "standard input is empty"), ("short", "at least 12 characters")):
         refused = await pyswarm.run("backup", "--passphrase-file", "-", str(file), stdin=passphrase)
         assert complaint in refused.stderr
     assert list(file.parent.iterdir()) == []

@@ -1,7 +1,10 @@
+import subprocess
+from base64 import b64encode
+
 import pytest
 
 from core.errors import InvalidArgument
-from core.settings.backup_credentials import parse
+from core.settings.backup_credentials import SSH_KEY, check_ssh_key, parse, ssh_files
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
@@ -38,3 +41,19 @@ def test_error_says_what_to_do_and_shows_no_value(data, message):
     with pytest.raises(InvalidArgument, match=message) as error:
         parse(data)
     assert "hunter2" not in error.value.message
+
+
+@pytest.mark.programs("ssh-keygen")
+@pytest.mark.parametrize("form", ["RFC4716", "PEM", "PKCS8"])
+def test_ssh_key_is_repaired_or_refused_with_the_cause(form, tmp_path):
+    file = tmp_path / "key"
+    subprocess.run(["ssh-keygen", "-q", "-t", "ecdsa", "-m", form, "-N", "", "-f", file], check=True)
+    key = file.read_bytes()
+    check_ssh_key(key)
+    for saved in (key.strip(), key.replace(b"\n", b" \r\n"), b"\n" + key, key.decode().encode("utf-16")):
+        assert ssh_files({SSH_KEY: b64encode(saved).decode()}) == {SSH_KEY: key}
+    with pytest.raises(InvalidArgument, match="damaged"):
+        check_ssh_key(key[:100])
+    subprocess.run(["ssh-keygen", "-p", "-m", form, "-N", "passphrase", "-f", file], check=True)
+    with pytest.raises(InvalidArgument, match="has a passphrase"):
+        check_ssh_key(file.read_bytes())

@@ -129,7 +129,7 @@ class Code(StrEnum):
     ROUTER = "router"
     """No router runs, or a router cannot apply its configuration."""
     CERTIFICATE = "certificate"
-    """A route's certificate is missing, expires or cannot be renewed."""
+    """A route's certificate is missing, lacks its intermediate, expires or cannot be renewed."""
     ROUTE_USERS = "route-users"
     """A route accepts no one, because the secret with its password is missing or invalid."""
     MAINTENANCE = "maintenance"

@@ -5,10 +5,12 @@ from collections.abc import Iterator
 from core.model import Certificate
 from core.model.certificates import OWN
 from core.settings.acme import has_consent
+from core.settings.label_families import quoted
 from core.settings.routes import AUTO, is_internal
 from manager.queries.finding import CLUSTER, Code, Finding, Remedy, Severity, about, roughly
 from manager.queries.teams import gateway_of
 from manager.routing.certificates.choice import Choice, certificate_for, expires_soon
+from manager.routing.certificates.pem import missing_issuer
 from manager.routing.settings import router_of
 from manager.state.store import View
 
@@ -22,6 +24,10 @@ def of_certificate(choice: Choice, host: str, is_redirect: bool, now: int) -> It
     if certificate is None:
         yield _missing(choice, host, severity_if_unusable)
         return
+    if issuer := missing_issuer(certificate):
+        message = f"the certificate for {host} lacks its intermediate, so clients such as curl may reject it"
+        advice = f"append the certificate of {quoted(issuer)} to {certificate.spec.name}, as in fullchain.pem"
+        yield Finding(Code.CERTIFICATE, Severity.WARNING, message, advice)
     left = certificate.not_after - now
     if left <= 0:
         severity = severity_if_unusable

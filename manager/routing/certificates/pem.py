@@ -8,6 +8,7 @@ from cryptography import x509
 
 from core.clock import SECOND
 from core.model import Certificate
+from core.model.certificates import OWN
 from core.settings.routes import wildcard_of
 
 
@@ -34,6 +35,18 @@ def names_of(chain: bytes) -> tuple[str, ...]:
     except x509.ExtensionNotFound:
         return ()
     return tuple(name.lower() for name in names.get_values_for_type(x509.DNSName))
+
+
+def missing_issuer(certificate: Certificate) -> str:
+    """Return the name of the issuer of a user's own certificate, if the chain lacks the issuer's certificate."""
+    if certificate.spec.issuer != OWN:
+        return ""
+    try:
+        chain = x509.load_pem_x509_certificates(certificate.chain)
+    except ValueError:
+        return ""
+    issuer = chain[0].issuer
+    return "" if any(item.subject == issuer for item in chain) else issuer.rfc4514_string()
 
 
 def covers(names: Collection[str], host: str) -> bool:

@@ -7,7 +7,7 @@ from cryptography.hazmat.primitives import hashes
 from core.model import Certificate
 from core.model.certificates import OWN
 from manager.routing.certificates.choice import expires_soon
-from manager.routing.certificates.pem import leaf_of
+from manager.routing.certificates.pem import leaf_of, missing_issuer
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_zero
 from pyswarm.daemon.wire.json_types import optional_time, show_meta
@@ -50,4 +50,6 @@ def state_of(certificate: Certificate, now: int) -> str:
         return "renewal failed"
     if certificate.spec.issuer != OWN and certificate.renew_at <= now:
         return "renewing"
-    return "expires soon" if expires_soon(certificate, now) else "valid"
+    if expires_soon(certificate, now):
+        return "expires soon"
+    return "no intermediate" if missing_issuer(certificate) else "valid"

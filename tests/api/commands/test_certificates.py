@@ -162,3 +162,14 @@ async def test_private_keys_are_only_in_the_store(
     for item in (*watched, *await cluster.control.list_objects(Certificate, {})):
         assert (item.key, item.order.key if item.order else b"") == (b"", b"")
     assert watched
+
+
+async def test_certificate_without_its_intermediate_gets_a_warning(pyswarm: PyswarmCli, cluster: MemoryCluster):
+    await pyswarm("secret", "create", "own", "-", stdin=(FIRST.leaf + FIRST.key).decode())
+    await pyswarm(*CREATE, f"host={HOST},port=80,tls=secret:own", "busybox")
+    await eventually("it is served", lambda: served(cluster, "secret:own"))
+    assert "append the certificate of 'CN=Intermediate' to secret:own" in (await pyswarm("route", "ls")).stderr
+    assert "no intermediate" in (await pyswarm("cert", "ls")).stdout
+    await pyswarm("secret", "update", "own", "-", stdin=FIRST.both.decode())
+    await eventually("the chain is served", lambda: served(cluster, "secret:own") == FIRST.chain)
+    assert "intermediate" not in (await pyswarm("route", "ls")).stderr

@@ -645,6 +645,10 @@ class Route(_message.Message):
     IDEMPOTENT_FIELD_NUMBER: _builtins.int
     PASSWORD_FIELD_NUMBER: _builtins.int
     CHECK_FIELD_NUMBER: _builtins.int
+    STRIP_FIELD_NUMBER: _builtins.int
+    HEADERS_FIELD_NUMBER: _builtins.int
+    COMPRESS_FIELD_NUMBER: _builtins.int
+    PAGE_FIELD_NUMBER: _builtins.int
     host: _builtins.str
     path: _builtins.str
     port: _builtins.int
@@ -655,10 +659,15 @@ class Route(_message.Message):
     password: _builtins.str
     """`allow` then has another form: see core/settings/passwords.py"""
     check: _builtins.str
+    strip: _builtins.bool
+    compress: _builtins.bool
+    page: _builtins.str
     @_builtins.property
     def redirects(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def allow(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def headers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -673,10 +682,14 @@ class Route(_message.Message):
         idempotent: _builtins.bool = ...,
         password: _builtins.str = ...,
         check: _builtins.str = ...,
+        strip: _builtins.bool = ...,
+        headers: _abc.Iterable[_builtins.str] | None = ...,
+        compress: _builtins.bool = ...,
+        page: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow", b"allow", "check", b"check", "host", b"host", "idempotent", b"idempotent", "password", b"password", "path", b"path", "port", b"port", "protocol", b"protocol", "redirects", b"redirects", "sticky", b"sticky", "tls", b"tls"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow", b"allow", "check", b"check", "compress", b"compress", "headers", b"headers", "host", b"host", "idempotent", b"idempotent", "page", b"page", "password", b"password", "path", b"path", "port", b"port", "protocol", b"protocol", "redirects", b"redirects", "sticky", b"sticky", "strip", b"strip", "tls", b"tls"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -693,6 +706,7 @@ class RouterSettings(_message.Message):
     ACME_THUMBPRINT_FIELD_NUMBER: _builtins.int
     ACCESS_LOG_FIELD_NUMBER: _builtins.int
     GATEWAY_FIELD_NUMBER: _builtins.int
+    PROXY_PROTOCOL_FROM_FIELD_NUMBER: _builtins.int
     http_port: _builtins.int
     https_port: _builtins.int
     tls: _builtins.bool
@@ -701,6 +715,8 @@ class RouterSettings(_message.Message):
     gateway: _builtins.str
     @_builtins.property
     def trusted_proxies(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def proxy_protocol_from(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -711,10 +727,11 @@ class RouterSettings(_message.Message):
         acme_thumbprint: _builtins.str = ...,
         access_log: _builtins.bool = ...,
         gateway: _builtins.str = ...,
+        proxy_protocol_from: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_log", b"access_log", "acme_thumbprint", b"acme_thumbprint", "gateway", b"gateway", "http_port", b"http_port", "https_port", b"https_port", "tls", b"tls", "trusted_proxies", b"trusted_proxies"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_log", b"access_log", "acme_thumbprint", b"acme_thumbprint", "gateway", b"gateway", "http_port", b"http_port", "https_port", b"https_port", "proxy_protocol_from", b"proxy_protocol_from", "tls", b"tls", "trusted_proxies", b"trusted_proxies"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -817,6 +834,26 @@ class RoutedService(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class PagesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
     ROUTES_FIELD_NUMBER: _builtins.int
@@ -827,6 +864,7 @@ class RoutedService(_message.Message):
     MAINTENANCE_FIELD_NUMBER: _builtins.int
     ENDS_STREAMS_FIELD_NUMBER: _builtins.int
     AVOIDS_OUTLIERS_FIELD_NUMBER: _builtins.int
+    PAGES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     name: _builtins.str
     canary_share: _builtins.int
@@ -842,6 +880,8 @@ class RoutedService(_message.Message):
     def fallback(self) -> Global___Fallback: ...
     @_builtins.property
     def maintenance(self) -> _model_pb2.Maintenance: ...
+    @_builtins.property
+    def pages(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     def __init__(
         self,
         *,
@@ -855,10 +895,11 @@ class RoutedService(_message.Message):
         maintenance: _model_pb2.Maintenance | None = ...,
         ends_streams: _builtins.bool = ...,
         avoids_outliers: _builtins.bool = ...,
+        pages: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["fallback", b"fallback", "maintenance", b"maintenance"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["avoids_outliers", b"avoids_outliers", "canary_share", b"canary_share", "ends_streams", b"ends_streams", "fallback", b"fallback", "id", b"id", "maintenance", b"maintenance", "name", b"name", "passwords", b"passwords", "routes", b"routes", "servers", b"servers"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["avoids_outliers", b"avoids_outliers", "canary_share", b"canary_share", "ends_streams", b"ends_streams", "fallback", b"fallback", "id", b"id", "maintenance", b"maintenance", "name", b"name", "pages", b"pages", "passwords", b"passwords", "routes", b"routes", "servers", b"servers"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -5441,6 +5441,7 @@ class RouterSpec(_message.Message):
     IS_GLOBAL_FIELD_NUMBER: _builtins.int
     ACME_FIELD_NUMBER: _builtins.int
     ACCESS_LOG_FIELD_NUMBER: _builtins.int
+    PROXY_PROTOCOL_FROM_FIELD_NUMBER: _builtins.int
     http_port: _builtins.int
     https_port: _builtins.int
     tls: _builtins.bool
@@ -5452,6 +5453,8 @@ class RouterSpec(_message.Message):
     def trusted_proxies(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def acme(self) -> Global___AcmeSettings: ...
+    @_builtins.property
+    def proxy_protocol_from(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -5464,10 +5467,11 @@ class RouterSpec(_message.Message):
         is_global: _builtins.bool = ...,
         acme: Global___AcmeSettings | None = ...,
         access_log: _builtins.bool = ...,
+        proxy_protocol_from: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_log", b"access_log", "acme", b"acme", "http_port", b"http_port", "https_port", b"https_port", "image", b"image", "is_global", b"is_global", "replicas", b"replicas", "tls", b"tls", "trusted_proxies", b"trusted_proxies"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_log", b"access_log", "acme", b"acme", "http_port", b"http_port", "https_port", b"https_port", "image", b"image", "is_global", b"is_global", "proxy_protocol_from", b"proxy_protocol_from", "replicas", b"replicas", "tls", b"tls", "trusted_proxies", b"trusted_proxies"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -22,6 +22,8 @@ class RouterSettings:
     access_log: bool = False
     gateway: str = ""
     """The gateway's HOST:PORT, to which requests for its host name are redirected."""
+    proxy_protocol_from: tuple[str, ...] = ()
+    """The subnets of the clients that send a header of the PROXY protocol."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +70,8 @@ class RoutedService:
     """Whether a task that leaves `servers` loses its endless streams. Routers up to version 0.5.0 ignore it."""
     avoids_outliers: bool = False
     """Whether a task that does clearly worse than the others gets no new clients for a while."""
+    pages: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """Maps the routes' `page` to HTML. A route without an entry has the router's own pages."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -49,6 +49,8 @@ class RouterSpec:
     acme: AcmeSettings = field(default_factory=AcmeSettings)
     access_log: bool = False
     """Whether the router's tasks print a line for each request."""
+    proxy_protocol_from: tuple[str, ...] = ()
+    """The CIDRs of the load balancers, whose connections must begin with a header of the PROXY protocol."""
 
 
 @dataclass(frozen=True, slots=True)

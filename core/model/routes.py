@@ -26,6 +26,13 @@ class Route:
     """The name of the secret with the htpasswd lines of the accepted users. If empty, no password is needed."""
     check: str = ""
     """The path that shows whether a new task is ready. If empty, `path` is requested."""
+    strip: bool = False
+    """Whether tasks get a request's path without `path`, which is then in the header X-Forwarded-Prefix."""
+    headers: tuple[str, ...] = ()
+    """Lines `NAME: VALUE` that replace the headers of responses. An empty value only removes."""
+    compress: bool = False
+    page: str = ""
+    """The name of the config with the page for maintenance, and for the time without a task."""
 
     @property
     def key(self) -> str:

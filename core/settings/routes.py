@@ -15,9 +15,10 @@ from typing import Any
 
 from core import model
 from core.errors import InvalidArgument
-from core.levels import LEVEL_0_3, LEVEL_0_4, LEVEL_0_5
+from core.levels import LEVEL_0_3, LEVEL_0_4, LEVEL_0_5, LEVEL_0_6
 from core.model.routes import Route
 from core.settings.label_families import Setting, boolean, invalid, label_text, quoted
+from core.settings.route_responses import parse_headers
 from core.words import shortened
 
 PREFIX = "pyswarm.route."
@@ -37,6 +38,8 @@ INTERNAL_DOMAINS = ("test", "internal")
 """The top-level domains whose certificates come from the cluster's own authority."""
 CHALLENGE_PATH = "/.well-known/acme-challenge"
 HEALTH_PATH = "/.well-known/pyswarm/health"
+LOCAL_HEALTH_PATH = f"{HEALTH_PATH}/local"
+"""Responds like HEALTH_PATH, but also succeeds on a node that reaches no other."""
 
 MAX_ROUTES = 1_000
 """The maximum number of routes of one service."""
@@ -54,7 +57,7 @@ _SECRET = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,252}")
 _SECRETS = re.compile(rf"secret:{_SECRET.pattern}(?:\+{_SECRET.pattern})?")
 
 Fields = Mapping[str, str]
-"""The keys and values of one route, as users write them. Commas separate the items of a list."""
+"""The keys and values of one route, as users write them. `SEPARATORS` are between the items of lists."""
 
 
 def is_router(item: model.Task | model.TaskSpec) -> bool:
@@ -86,6 +89,8 @@ def valid_routes(labels: Mapping[str, str]) -> tuple[Route, ...]:
 
 def level_for(route: Route) -> int:
     """Return the first feature level that knows all settings of the route."""
+    if route.strip or route.headers or route.compress or route.page:
+        return LEVEL_0_6
     if route.check:
         return LEVEL_0_5
     return LEVEL_0_4 if route.protocol == HTTPS or route.idempotent or route.password else LEVEL_0_3
@@ -141,13 +146,20 @@ def without_routes(labels: Mapping[str, str], keys: Collection[str] | None = Non
 def settings_of(route: Route) -> str:
     """Return the route's settings as in a flag, without host and path: `port=80,sticky=true`."""
     fields = [(key, value) for key, value in fields_of(route).items() if key not in ("host", "path")]
-    return ",".join(f"{key}={item}" for key, value in fields for item in value.split(","))
+    items = (f"{key}={item}" for key, value in fields for item in value.split(SEPARATORS.get(key, ",")))
+    return ",".join(map(_csv_field, items))
+
+
+def _csv_field(text: str) -> str:
+    return '"' + text.replace('"', '""') + '"' if "," in text else text
 
 
 def fields_of(route: Route) -> dict[str, str]:
     """Return the fields from which `parse_route` makes `route`, without default values."""
     values = {key: getattr(route, "redirects" if key == "redirect" else key) for key in SETTINGS}
-    fields = {key: ",".join(value) if key in LIST_KEYS else label_text(value) for key, value in values.items()}
+    fields = {
+        key: SEPARATORS[key].join(value) if key in SEPARATORS else label_text(value) for key, value in values.items()
+    }
     return {key: text for key, text in fields.items() if text and text != SETTINGS[key].default}
 
 
@@ -175,6 +187,8 @@ def parse_route(fields: Fields) -> Route:
     if host in redirects:
         raise InvalidArgument(f"{host} cannot redirect to itself: redirect lists the other names, such as www.{host}")
     route = Route(**values, redirects=redirects)
+    if route.strip and route.path == "/":
+        raise InvalidArgument(f"the route for {host} has no path to strip: add one, such as /api, or leave out strip")
     if route.tls == INTERNAL and (public := [name for name in route.hosts if not is_internal(name)]):
         raise InvalidArgument(
             f"the cluster's authority signs only names that end with .{' or .'.join(INTERNAL_DOMAINS)}: "
@@ -237,6 +251,13 @@ def tls_of(route: Route, host: str) -> str:
     return INTERNAL if route.tls == AUTO and is_internal(host) else route.tls
 
 
+def task_path(route: Route, path: str) -> str:
+    """Return the path that tasks get for `path`. One outside the route stays as it is."""
+    if route.strip and f"{path}/".startswith(f"{route.path}/"):
+        return path.removeprefix(route.path) or "/"
+    return path
+
+
 def _valid(labels: Mapping[str, str]) -> Iterator[tuple[str, Fields, Route]]:
     for name, fields in route_fields(labels).items():
         try:
@@ -288,6 +309,12 @@ def _password(text: str) -> str:
     return text
 
 
+def _page(text: str) -> str:
+    if not _SECRET.fullmatch(text):
+        raise invalid("page", text, "write the name of a config that holds the HTML file")
+    return text
+
+
 def _protocol(text: str) -> str:
     if text not in (HTTP, HTTPS, H2C, "grpc"):
         raise invalid("protocol", text, f"use {HTTP} (also for WebSocket), {HTTPS}, {H2C} or grpc")
@@ -332,8 +359,13 @@ _TABLE = (
     Setting("idempotent", partial(boolean, what="idempotent"), "", default="false"),
     Setting("password", _password, "secret"),
     Setting("check", _check, "path"),
+    Setting("strip", partial(boolean, what="strip"), "", default="false"),
+    Setting("headers", parse_headers, "headers", is_list=True),
+    Setting("compress", partial(boolean, what="compress"), "", default="false"),
+    Setting("page", _page, "config"),
 )
 SETTINGS = {row.label: row for row in _TABLE}
 """By their keys, which are the ends of their labels."""
-LIST_KEYS = tuple(row.label for row in _TABLE if row.is_list)
+SEPARATORS = {row.label: "," for row in _TABLE if row.is_list} | {"headers": "\n"}
+"""By the keys of lists. The values of headers can have commas."""
 FLAG_KEYS = tuple(row.label for row in _TABLE if not row.form)

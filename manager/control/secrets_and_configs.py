@@ -10,6 +10,7 @@ from core.codec import dump
 from core.errors import FailedPrecondition, InvalidArgument, NotFound, OutOfSequence
 from core.model import (
     BackupTarget,
+    Config,
     Meta,
     Secret,
     SecretOrConfig,
@@ -20,6 +21,7 @@ from core.model import (
     ServiceSpec,
 )
 from core.model.secrets_and_configs import R, key_of, kind_of, noun_of, referring_to, with_data, with_labels
+from core.settings.route_responses import parse_page
 from core.words import pluralize
 from manager.control import objects
 from manager.control.references import refers, users_of, versions_of
@@ -28,6 +30,7 @@ from manager.control.superseding import note_change
 from manager.orchestrator.update_status import is_under_way
 from manager.queries.teams import shown_beside
 from manager.routing.certificates.secret_checks import uses_of
+from manager.routing.pages import services_with_page
 from manager.routing.passwords import protected_by
 from manager.state.store import Transaction, View, lookup
 from manager.teams import policy
@@ -102,6 +105,8 @@ def add_version(
             "back"
         )
     if is_new:
+        if kind is Config and services_with_page(tx, newest.spec.name):
+            parse_page(data, newest.spec.name)
         newest, used = _supersede(tx, newest, data, new_id), len(data)
     for service in users:
         size = 2 * len(dump(service))
@@ -131,6 +136,8 @@ def remove(tx: Transaction, kind: SecretOrConfigKind, ref: str) -> None:
         raise InvalidArgument(f"{_in_use(tx, item, [service])}, as the certificate of {host}")
     for service, _ in protected_by(tx, item.spec.name) if kind is Secret else ():
         raise InvalidArgument(f"{_in_use(tx, item, [service])}, as the password of a route")
+    for service in services_with_page(tx, item.spec.name) if kind is Config else ():
+        raise InvalidArgument(f"{_in_use(tx, item, [service])}, as the page of a route")
     for target in tx.all(BackupTarget) if kind is Secret else ():
         if target.spec.secret.lower() == item.spec.name.lower():
             raise InvalidArgument(f"secret '{item.spec.name}' is in use by the backup target {target.spec.name}")

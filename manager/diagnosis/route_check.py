@@ -5,12 +5,12 @@ from dataclasses import replace
 from functools import cached_property
 
 from core.errors import InvalidArgument
-from core.levels import LEVEL_0_3, LEVEL_0_4, LEVEL_0_5
+from core.levels import LEVEL_0_3, LEVEL_0_4, LEVEL_0_5, LEVEL_0_6
 from core.model import NodeState, Service, ServiceMode, Task, TaskState
 from core.model.router_messages import RouteServer
 from core.model.routes import Route
 from core.model.traffic import RouteStatus, RoutingStatus
-from core.settings.routes import HTTPS, OFF, ROUTER_NAME, routes_of, tls_of
+from core.settings.routes import HTTPS, OFF, ROUTER_NAME, level_for, routes_of, tls_of
 from core.settings.service import settings_of
 from core.words import pluralize
 from manager.diagnosis.nodes import unserved_router_ports
@@ -99,6 +99,7 @@ class RouteCheck:
             else:
                 found = [*self._router_for(service), *self._ack_errors(service, route), *self._certificates(route)]
                 found += (*self._ignored_settings(route, url), *self._password(route, url))
+                found += self._ignored_since_0_6(route, url)
                 found += self._maintenance(service)
                 if own := [(task, server) for task, server in servers if server.port_for(route)]:
                     found += self._of_servers(service, route, url, own, tuple(found))
@@ -136,6 +137,20 @@ class RouteCheck:
                 yield Finding(Code.ROUTER, Severity.ERROR, message, remedy)
             if router_of(self._view).spec.access_log:
                 yield Finding(Code.ROUTER, Severity.WARNING, f"{cause}, which writes no access log", remedy)
+
+    def _ignored_since_0_6(self, route: Route, url: str) -> Iterator[Finding]:
+        if nodes := self._before_0_6:
+            cause = f"the router on {nodes} belongs to an earlier version of pyswarm"
+            remedy = f"update pyswarm on {nodes}"
+            if level_for(route) >= LEVEL_0_6:
+                message = f"{cause}, which ignores strip, headers, compress and page for {url}"
+                yield Finding(Code.ROUTER, Severity.ERROR if route.strip else Severity.WARNING, message, remedy)
+            if router_of(self._view).spec.proxy_protocol_from:
+                yield Finding(Code.ROUTER, Severity.ERROR, f"{cause}, which refuses the PROXY protocol", remedy)
+
+    @cached_property
+    def _before_0_6(self) -> str:
+        return outdated_routers(self._view, LEVEL_0_6)
 
     def _maintenance(self, service: Service) -> Iterator[Finding]:
         maintenance = maintenance_of(self._view, service)

@@ -66,7 +66,9 @@ FIELDS: dict[type, Fields] = {
     model.EndpointSpec: Fields("mode ports"),
     model.PortConfig: Fields("name protocol target_port publish_mode host_ip", "published_port"),
     model.ServiceDependency: Fields("condition required", "service"),
-    Route: Fields("path port protocol sticky allow idempotent check", "host redirects tls password"),
+    Route: Fields(
+        "path port protocol sticky allow idempotent check strip headers compress", "host redirects tls password page"
+    ),
     model.NetworkSpec: Fields(
         "driver internal attachable ipv6 ipam_driver", "name labels options", "ingress ipam_options subnets"
     ),

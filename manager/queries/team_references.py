@@ -38,6 +38,8 @@ def named_objects(spec: ServiceSpec) -> Iterator[NamedObject]:
     for route in named_routes(spec):
         for name in route.all_secrets:
             yield NamedObject("secret", name)
+        if route.page:
+            yield NamedObject("config", route.page)
     project_files = [mount.files for mount in container.mounts]
     yield from stored_images([container.image, *project_files])
     for name in _services(spec):

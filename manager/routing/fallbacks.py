@@ -31,7 +31,7 @@ def fallback_servers(view: View, service: Service, claims: RouteClaims) -> Servi
 def as_message(found: ServiceServers | None) -> Fallback | None:
     if found is None or not found.servers:
         return None
-    routes = tuple(map(closed_for_earlier_routers, found.routes))
+    routes = tuple(map(closed_for_earlier_routers, found.routes_for_servers()))
     return Fallback(routes, tuple(found.servers[task_id] for task_id in sorted(found.servers)))
 
 

@@ -4,8 +4,9 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from core.errors import InvalidArgument, ResourceExhausted, ServiceRefused
+from core.errors import FailedPrecondition, InvalidArgument, ResourceExhausted, ServiceRefused
 from core.ids import IdSource
+from core.levels import LEVEL_0_6
 from core.model import Protocol, Secret, SecretSpec, Service, ServiceSpec
 from core.model.routes import Route
 from core.settings.routes import MAX_CLUSTER_ROUTES, described, level_for, route_fields, routes_of, with_routes
@@ -13,9 +14,11 @@ from core.settings.service import settings_of
 from manager.queries.route_owners import new_routes, route_conflict
 from manager.queries.teams import team_of
 from manager.routing.certificates.secret_checks import check_own_certificates, uses_of
+from manager.routing.pages import check_pages
 from manager.routing.passwords import password_lines
 from manager.routing.ports import check_new_ports
 from manager.routing.router_commands import check_router_can_run
+from manager.routing.settings import outdated_routers
 from manager.state.store import Transaction, View
 from manager.state.store.level import TooNew, level_of
 
@@ -44,6 +47,11 @@ def check_routes(view: View, changes: Sequence[SpecChange], now: int, with_stack
 
     For `with_stack`, see `route_conflict`.
     """
+    _check_without_pages(view, changes, now, with_stack)
+    check_pages(view, (route for spec, former in changes for route in new_routes(spec, former)))
+
+
+def _check_without_pages(view: View, changes: Sequence[SpecChange], now: int, with_stack: bool = False) -> None:
     added: list[Route] = []
     for spec, former in changes:
         routes = new_routes(spec, former)
@@ -97,7 +105,7 @@ def check_stack_routes(
             tx.delete(Service, service.id)  # also releases its published ports
         tx.create(Service(ids(), spec=spec))
         changes.append(SpecChange(spec, former))
-    check_routes(tx, changes, now)
+    _check_without_pages(tx, changes, now)  # the copy lacks the new configs, which the client has checked
     check_own_certificates(tx, [route for _, route in uses_of(tx, rotated)], now)
 
 
@@ -115,6 +123,8 @@ def _check_cluster(view: View, added: Sequence[Route], now: int) -> None:
     for route in added:
         if level_of(view) < (level := level_for(route)):
             raise TooNew(described(route), level)
+    if any(route.strip for route in added) and (nodes := outdated_routers(view, LEVEL_0_6)):
+        raise FailedPrecondition(f"the router on {nodes} would ignore a route's `strip`: update pyswarm there")
     total = sum(len(route.hosts) for service in view.services() for route in settings_of(service.spec).routes)
     if total > MAX_CLUSTER_ROUTES:
         raise ResourceExhausted(

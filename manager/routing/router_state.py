@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
 from core.codec import encode
-from core.model import Certificate, Gateway, Node, NodeState, Release, Router, Secret, Service, Task, TaskState
+from core.model import Certificate, Config, Gateway, Node, NodeState, Release, Router, Secret, Service, Task, TaskState
 from core.model.router_messages import RouteCertificate, RoutedService, RouterSettings
 from core.settings.canary import share_of
 from core.settings.passwords import closed_for_earlier_routers
@@ -18,6 +18,7 @@ from manager.routing.certificates.choice import certificate_for, name_for
 from manager.routing.claims import RouteClaims
 from manager.routing.fallbacks import as_message, fallback_servers
 from manager.routing.maintenance import maintenance_of
+from manager.routing.pages import valid_pages
 from manager.routing.passwords import valid_passwords
 from manager.routing.servers import ServiceServers
 from manager.routing.settings import router_of
@@ -146,8 +147,8 @@ class RouterTable:
         elif isinstance(item, Release):
             if not isinstance(old, Release) or old.state != item.state:
                 outdated.specs.update(one.id for one in services_of(view, item.stack).values() if one.is_passive)
-        elif isinstance(item, Secret):
-            outdated.services.update(self._services_with_passwords())
+        elif isinstance(item, Secret | Config):
+            outdated.services.update(self._services_naming(item.spec.name.lower()))
         elif isinstance(item, Certificate):
             outdated.certificates.add(item.spec.name)
         elif isinstance(item, Router | Gateway):
@@ -162,9 +163,10 @@ class RouterTable:
             if main.service_id in self._routed:
                 outdated.tasks[main.id] = main.service_id
 
-    def _services_with_passwords(self) -> Iterator[str]:
+    def _services_naming(self, name: str) -> Iterator[str]:
+        """Yield the ids of the services with a route whose password or page has this name in lower case."""
         for service_id, routed in self._routed.items():
-            if any(route.password for route in routed.routes):
+            if any(name in (route.password.lower(), route.page.lower()) for route in routed.routes):
                 yield service_id
 
     def _update_settings(self, view: View, version: int) -> None:
@@ -225,7 +227,7 @@ class RouterTable:
         if service is not None and (found := self._routed.get(service_id)):
             servers = tuple(found.servers[task_id] for task_id in sorted(found.servers))
             routes, passwords = (
-                tuple(map(closed_for_earlier_routers, found.routes)),
+                tuple(map(closed_for_earlier_routers, found.routes_for_servers())),
                 valid_passwords(view, found.routes),
             )
             fallback = as_message(self._fallbacks.get(service_id))
@@ -234,8 +236,9 @@ class RouterTable:
             maintenance = maintenance_of(view, service)
             ends_streams = settings_of(service.spec).updates.end_streams
             avoids = settings_of(service.spec).avoids_outliers
+            pages = valid_pages(view, found.routes)
             routed = RoutedService(
-                service_id, name, routes, servers, share, passwords, fallback, maintenance, ends_streams, avoids
+                service_id, name, routes, servers, share, passwords, fallback, maintenance, ends_streams, avoids, pages
             )
         if routed != self._services.get(service_id):
             self._services.put(service_id, routed, version)
@@ -287,7 +290,14 @@ def _settings_of(view: View) -> RouterSettings:
     spec, account = router.spec, router.acme_account
     thumbprint = account.thumbprint if account is not None else ""
     return RouterSettings(
-        spec.http_port, spec.https_port, spec.tls, spec.trusted_proxies, thumbprint, spec.access_log, gateway
+        spec.http_port,
+        spec.https_port,
+        spec.tls,
+        spec.trusted_proxies,
+        thumbprint,
+        spec.access_log,
+        gateway,
+        spec.proxy_protocol_from,
     )
 
 

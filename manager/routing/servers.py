@@ -1,6 +1,8 @@
 """Decides which tasks get requests from routers, and on which ports."""
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from typing import NamedTuple
 
 from core.model import PortConfig, Service, Task
 from core.model.router_messages import RouteServer
@@ -12,6 +14,14 @@ from manager.queries.tasks import is_dirty
 from manager.state.store import View
 
 
+class _Differences(NamedTuple):
+    """How a task that an update replaces differs from the routes."""
+
+    ports: Mapping[str, int]
+    """As in `RouteServer`."""
+    other_strip: frozenset[str]
+
+
 class ServiceServers:
     """The servers of one spec version of a service. `selects` chooses other tasks than those that get requests."""
 
@@ -20,24 +30,34 @@ class ServiceServers:
         self.routes = tuple(routes)
         self.servers: dict[str, RouteServer] = {}
         """The keys are task ids."""
-        self._ports: dict[tuple[int, tuple[PortConfig, ...]], Mapping[str, int]] = {}
-        """A cache for `_earlier_ports`, which is slow with many routes."""
+        self._differences: dict[tuple[int, tuple[PortConfig, ...]], _Differences] = {}
+        """A cache for `_differences`, which is slow with many routes."""
+        self._other_strip: dict[str, frozenset[str]] = {}
+        """Maps the ids of servers to the keys of the routes whose `strip` has changed with their update."""
+
+    def routes_for_servers(self) -> tuple[Route, ...]:
+        """Return the routes. One keeps its earlier `strip` while only tasks from before that change serve it."""
+        keys = frozenset.intersection(*self._other_strip.values()) if self._other_strip else frozenset()
+        return tuple(replace(route, strip=not route.strip) if route.key in keys else route for route in self.routes)
 
     def update(self, view: View, service: Service, task_id: str) -> bool:
         """Add the task if it is running, healthy and reachable, or else remove it. Return whether this is a change."""
         task, old = view.task(task_id), self.servers.pop(task_id, None)
+        old_strip = self._other_strip.pop(task_id, None)
         if task is not None and self._selects(view, task, service) and (address := route_address(view, task)):
             has_share = task.is_on_trial and not is_switching(service)
-            self.servers[task_id] = RouteServer(task_id, address, has_share, self._ports_of(view, task, service))
-        return self.servers.get(task_id) != old
+            differences = self._differences_of(view, task, service)
+            self.servers[task_id] = RouteServer(task_id, address, has_share, differences.ports)
+            self._other_strip[task_id] = differences.other_strip
+        return self.servers.get(task_id) != old or self._other_strip.get(task_id) != old_strip
 
-    def _ports_of(self, view: View, task: Task, service: Service) -> Mapping[str, int]:
+    def _differences_of(self, view: View, task: Task, service: Service) -> _Differences:
         if not is_dirty(view, task, service):
-            return {}
+            return _Differences({}, frozenset())
         key = task.spec_version, task.ports
-        if key not in self._ports:
-            self._ports[key] = _earlier_ports(task, service, self.routes)
-        return self._ports[key]
+        if key not in self._differences:
+            self._differences[key] = _differences(task, service, self.routes)
+        return self._differences[key]
 
 
 def server_of(view: View, task: Task, service: Service, routes: Sequence[Route]) -> RouteServer | None:
@@ -54,8 +74,8 @@ def _gets_requests(view: View, task: Task, service: Service) -> bool:
     return has_active_version(service, task) or not is_switching(service)
 
 
-def _earlier_ports(task: Task, service: Service, routes: Sequence[Route]) -> Mapping[str, int]:
-    """Return `RouteServer.ports` for a task that an update replaces, because the update may change port or protocol."""
+def _differences(task: Task, service: Service, routes: Sequence[Route]) -> _Differences:
+    """Compare the routes with those of a task that an update replaces, which may change port, protocol or `strip`."""
     previous = service.previous_spec
     # A task outlives changes of labels, so its own copy of the labels can be older than the previous spec.
     spec = previous if previous is not None and previous.task == task.spec else task.spec
@@ -68,4 +88,5 @@ def _earlier_ports(task: Task, service: Service, routes: Sequence[Route]) -> Map
         serves = protocols[port] == route.protocol if port in protocols else port in published
         if not serves or port != route.port:
             ports[route.key] = port if serves else 0
-    return ports
+    other_strip = frozenset(route.key for route in routes if earlier.get(route.key, route).strip != route.strip)
+    return _Differences(ports, other_strip)

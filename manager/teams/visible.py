@@ -134,7 +134,8 @@ class Visible:
                 return self._node(item)
             case Router():
                 acme = AcmeSettings(item.spec.acme.directory, accepted_directory=item.spec.acme.accepted_directory)
-                return Router(item.id, item.meta, replace(item.spec, acme=acme, image="", trusted_proxies=()))
+                settings = replace(item.spec, acme=acme, image="", trusted_proxies=(), proxy_protocol_from=())
+                return Router(item.id, item.meta, settings)
             case Gateway():
                 return without_client_secret(item)
             case Team() if any(team.name == item.spec.name for team, _ in self._rights.teams):

@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 
 import click
 
@@ -14,19 +15,21 @@ from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import OperationFailed, unless_not_found
 from pyswarm.client.formatting import ellipsis, natural_sort_key, seconds_of
 from pyswarm.client.texts.findings import PROGRESS, problems_in
+from pyswarm.client.texts.routes import options_text
 from pyswarm.common import api
 from pyswarm.common.durations import duration_in_words
 
 _LIST_WIDTH = 30
 _COLUMNS = ("URL", "Service", "Port", "Tasks", "Certificate", "State", "Redirects", "Allow")
 _HEADINGS = {name: name.upper() for name in _COLUMNS}
-_OTHERS = {name: name.upper() for name in ("Key", "Host", "Path", "Stack", "TLS", "Protocol", "Password")}
+_OTHERS = {name: name.upper() for name in ("Key", "Host", "Path", "Stack", "TLS", "Protocol", "Password", "Options")}
 _LISTING = Listing(
     _HEADINGS | _OTHERS,
     raw={name.lower(): name for name in _HEADINGS},
     table="\t".join(f"{{{{.{name}}}}}" for name in _HEADINGS),
     quiet="{{.URL}}",
 )
+_WITH_OPTIONS = replace(_LISTING, table=_LISTING.table + "\t{{.Options}}")
 
 route = Group(
     "route",
@@ -49,7 +52,8 @@ def list_routes(
         raise OperationFailed(f"the daemon at {client.host} has no routes: update pyswarm, and restart the daemon")
     found.sort(key=lambda item: natural_sort_key(item["Key"]))
     now, is_short = time.time(), _LISTING.is_table(template, quiet) and not no_trunc
-    print_listing(_LISTING, [_row(item, now, is_short) for item in found], template, quiet)
+    listing = _WITH_OPTIONS if any(map(options_text, found)) else _LISTING
+    print_listing(listing, [_row(item, now, is_short) for item in found], template, quiet)
     if not quiet:
         print_route_problems(found)
 
@@ -70,6 +74,7 @@ def _row(item: api.Route, now: float, is_short: bool) -> Row:
         **{name: item.get(name) for name in ("URL", "Key", "Host", "Path", "Stack", "Port", "TLS", "Protocol")},
         **{name: ellipsis(text, _LIST_WIDTH) if is_short else text for name, text in lists.items()},
         Password=item.get("Password", ""),
+        Options=options_text(item),
         Service=item["ServiceName"],
         Tasks=item["Servers"],
         Certificate=_certificate(item.get("Certificate"), now),

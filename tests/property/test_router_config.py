@@ -59,6 +59,10 @@ ROUTES = st.builds(
     redirects=tuples(HOSTS),
     allow=NETWORKS,
     password=mostly("", texts("users")),
+    strip=st.booleans(),
+    headers=tuples(texts("A: b", "Server:")),
+    compress=st.booleans(),
+    page=texts("page"),
 )
 SERVERS = st.builds(
     RouteServer,
@@ -77,6 +81,7 @@ STATES = st.builds(
         https_port=NUMBERS,
         tls=st.booleans(),
         trusted_proxies=NETWORKS,
+        proxy_protocol_from=NETWORKS,
         acme_thumbprint=texts("a-B_1"),
         access_log=st.booleans(),
     ),
@@ -91,6 +96,7 @@ STATES = st.builds(
             USERS,
             FALLBACKS,
             st.none() | st.builds(Maintenance, texts("shop"), NETWORKS),
+            pages=st.dictionaries(st.just("page"), texts("<p>")),
         )
     ),
     certificates=tuples(st.builds(RouteCertificate, texts("id"), tuples(HOSTS), PEMS.map(str.encode))),
@@ -104,7 +110,8 @@ ENTRY = (
     rf"({HOST}):: \1:|{HOST}:no-acme 1|{HOST}:https?: {BACKEND}"
     rf"|{HOST}:normal({URL_PATH}) \2|[0-9a-f]{{32}}_(8|32)_[0-9A-F]* 1"
     rf"|{HOST}:{URL_PATH} ({BACKEND})?\|1?\|[0-9a-f]*\|({URL_PATH})?\|({URL_PATH})?\|({HOST})?\|[0-9a-f]*"
-    rf"\|({BACKEND})?\|[0-9a-f]*"
+    rf"\|({BACKEND})?\|[0-9a-f]*\|({URL_PATH})?\|({URL_PATH})?\|1?\|(:[0-9a-f]+)?\|[0-9a-f]*"
+    r"|:[0-9a-f]{32}:[\w-]+: ([A-Za-z0-9+/=]+|-)"
 )
 
 
@@ -126,6 +133,7 @@ def shapes(state: RouterState) -> set[str]:
         r"(?<=field\(4,/\)\]\.)[\w-]+",
         r" [0-9a-f.:]+/\d+$",
         r"\b[0-9a-f]{32}\b",
+        r"(?<=^  http-after-response (?:del|add)-header )[\w-]+|(?<=concat\(:)[\w-]+(?=:\))",
         r"(?<=^  user )[\w.@+-]+ password '[\w$./=]+'$",
     ):
         text = re.sub(pattern, "", text, flags=re.M | re.ASCII)
@@ -135,13 +143,20 @@ def shapes(state: RouterState) -> set[str]:
 HARMLESS = RoutedService(
     "id",
     "web",
-    (Route("a.test", port=80, password="users"),),
+    (Route("a.test", port=80, password="users", headers=("A: b",)),),
     (RouteServer("task", "10.0.0.1"),),
     0,
     {"users": f"ana:{BCRYPT}"},
+    pages={"page": "<p>"},
 )
 EXPECTED = shapes(RouterState()) | shapes(
-    RouterState(1, RouterSettings(trusted_proxies=("10.0.0.0/8",), acme_thumbprint="a", access_log=True), (HARMLESS,))
+    RouterState(
+        1,
+        RouterSettings(
+            trusted_proxies=("10.0.0.0/8",), acme_thumbprint="a", access_log=True, proxy_protocol_from=("10.0.0.0/8",)
+        ),
+        (HARMLESS,),
+    )
 )
 
 
@@ -150,7 +165,7 @@ def check_files(state: RouterState) -> None:
     entries = lines_of(config.files_of(layout_of(state, {}))[config.MAP])
     assert unexpected(entries, ENTRY) == []
     names = {host for service in state.services for route in service.routes for host in route.hosts}
-    assert {entry.partition(":")[0] for entry in entries if ":" in entry} <= names
+    assert {entry.partition(":")[0] for entry in entries if entry.find(":") > 0} <= names
 
 
 def check_commands(state: RouterState) -> None:
@@ -183,10 +198,12 @@ def test_no_special_character_in_any_field_adds_anything():
             Route(host, port=80),
             Route("b.test", f"/a{insert}b", 80, sticky=True, allow=(f"fe80::1%a{insert}b",)),
             Route("c.test", port=80, redirects=(host,)),
+            Route("d.test", port=80, headers=(f"a{insert}b: c",)),
+            Route("e.test", port=80, headers=(f"a: b{insert}c",), page=insert),
         )
         servers = (RouteServer(f"a{insert}b", "10.0.0.1"), RouteServer("task", f"10.0.0.2{insert}"))
         options = RouterSettings(trusted_proxies=(f"fe80::1%a{insert}b",), acme_thumbprint=f"a{insert}b")
-        web = RoutedService("id", "web", routes, servers, fallback=Fallback(routes, servers))
+        web = RoutedService("id", "web", routes, servers, fallback=Fallback(routes, servers), pages={insert: insert})
         state = RouterState(1, options, (web,), (RouteCertificate("id", (host,), b""),))
         check_files(state)
         check_commands(state)

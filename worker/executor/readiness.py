@@ -21,7 +21,7 @@ from core.known_software import EARLY_PORTS, NOT_HTTP
 from core.model import Peers, PublishMode, Readiness, ReadyState, Task
 from core.model.routes import Route
 from core.settings import ready
-from core.settings.routes import H2C, HTTPS, OFF
+from core.settings.routes import H2C, HTTPS, OFF, task_path
 from core.settings.service import settings_of
 from worker.listeners import listeners_of
 from worker.network.namespace import call_inside
@@ -214,13 +214,15 @@ class ReadinessCheck:
 
 def _http_request(method: str, route: Route, host: str) -> bytes:
     scheme = "http" if route.tls == OFF else "https"
+    prefix = f"X-Forwarded-Prefix: {route.path}\r\n" if route.strip else ""
     return (
-        f"{method} {route.check or route.path} HTTP/1.1\r\n"
+        f"{method} {task_path(route, route.check or route.path)} HTTP/1.1\r\n"
         f"Host: {host}\r\n"
         "User-Agent: pyswarm-ready\r\n"
         "Accept: */*\r\n"
         # Without the router's header, many applications would only redirect to HTTPS.
         f"X-Forwarded-Proto: {scheme}\r\n"
+        f"{prefix}"
         "Connection: close\r\n"
         "\r\n"
     ).encode()

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from core.model.router_messages import RouterSettings
 from core.settings.proxy_protocol import DRAINED
-from core.settings.routes import CHALLENGE_PATH, H2C, HEALTH_PATH, HTTPS
+from core.settings.routes import CHALLENGE_PATH, H2C, HEALTH_PATH, HTTPS, LOCAL_HEALTH_PATH
 from worker.router import sampling, streams
 from worker.router.layout import PEERS, Layout, Server, networks_of
 
@@ -51,6 +51,8 @@ _ERRORS = {
     503: "The service has no task that accepts connections",
     504: "The service did not respond in time",
 }
+_HAND_OVER_ADDRESS = "127.0.0.80"
+"""The destination of the requests that an old worker passes on. That of a PROXY header would lead to another host."""
 
 # Only failed connections are retried: `retry-on empty-response` copies each request, which costs a fifth of the speed.
 # The default window of HTTP/2 allows an upload only 64 kB for each round trip.
@@ -71,6 +73,11 @@ global
   ssl-load-extra-files none
   ssl-default-bind-options ssl-min-ver TLSv1.2
   ssl-default-bind-ciphers ECDHE+AESGCM:ECDHE+CHACHA20
+"""
+# A response can fill its buffer up to this reserve, which is otherwise 1 kB.
+_ROOM_FOR_HEADERS = """\
+  tune.bufsize 36864
+  tune.maxrewrite 5120
 """
 _DEFAULTS = """\
   mode http
@@ -106,9 +113,10 @@ _REPEATABLE = """\
 # From 3.0 on, connections with an explicit TOS have a pool of their own. It stays empty, because each of them is closed
 # after its response. The TOS 0 is the default, so no packet changes.
 _NEW_CONNECTION = f"""\
+  acl needs_page var(req.page) -m found
 .if version_atleast(3.0)
 {_REPEATABLE}\
-  http-request allow if is_safe may_repeat_safe || may_repeat || cannot_close
+  http-request allow if is_safe may_repeat_safe !needs_page || may_repeat !needs_page || cannot_close !needs_page
   http-request set-bc-tos 0
   http-request add-header Connection close
 .endif
@@ -117,8 +125,6 @@ _NEW_CONNECTION = f"""\
 # Before 3.0, and where `Connection: close` does not work, the request passes the frontend a second time. It is then the
 # first request of a new connection, and those reuse no connection to a task.
 _SECOND_PASS = f"""\
-backend second-pass
-  option http-server-close
   no option redispatch
   http-request set-log-level silent
   http-request unset-var(txn.attributes)
@@ -127,11 +133,22 @@ backend second-pass
   server https unix@{SOCKET_FOLDER}/https send-proxy-v2
 """
 
+# HAProxy's compression holds back the last bytes of a stream, and no rule can turn it off for one response. So these
+# requests pass the frontend twice. The second pass hides the type of a response that must stay as it is.
+_HIDDEN = "uncompressed/"
+_MIN_COMPRESSED = 1_000
+_RESTORE_TYPE = f"  http-after-response replace-header Content-Type ^{_HIDDEN}(.*) \\1\n"
+_GZIP = """\
+  compression algo gzip
+  compression type text/html text/css text/plain text/javascript text/xml text/csv text/markdown image/svg+xml \
+application/json application/javascript application/x-javascript application/xml application/wasm application/ld+json \
+application/manifest+json application/xhtml+xml application/rss+xml application/atom+xml application/vnd.api+json
+"""
+
 # HAProxy can repeat a request after a 404 only on another server of the same backend. So while a route has a fallback,
 # a request for an asset passes the frontend again, and after a 404 once more, through a listener that selects the
 # fallback. If that responds with an error, a page or data, the path is no asset, and the client gets 404 after all.
 _ASSETS = """\
-backend assets-{scheme}
   balance first
   retries 1
   retry-on 404
@@ -154,6 +171,7 @@ _LISTENERS = f"""\
 backend current-worker
   no option redispatch
   http-request set-log-level silent
+  http-request set-dst ipv4({_HAND_OVER_ADDRESS})
   use-server %[so_name]%[fc_http_major] if TRUE
   default-server send-proxy-v2
   server http1 "$HTTP_PROXIED"
@@ -162,13 +180,13 @@ backend current-worker
   server https2 "$HTTPS_PROXIED" ssl verify none sni ssl_fc_sni alpn h2
 frontend routes
   bind "$HTTP" name http tcp-ut 5m
-  bind "$HTTP_PROXIED" name http tcp-ut 5m accept-proxy
   bind "$HTTPS" name https tcp-ut 5m {_TLS}
-  bind "$HTTPS_PROXIED" name https tcp-ut 5m {_TLS} accept-proxy
   bind unix@{SOCKET_FOLDER}/http name http id 101 mode 600 accept-proxy
   bind unix@{SOCKET_FOLDER}/https name https id 102 mode 600 accept-proxy
   bind unix@{SOCKET_FOLDER}/http-fallback name http id 103 mode 600 accept-proxy
   bind unix@{SOCKET_FOLDER}/https-fallback name https id 104 mode 600 accept-proxy
+"""
+_FIRST_RULES = f"""\
   acl replaced var(proc.replaced) -m found
   acl needs_tls var(req.route),field(2,|) -m len gt 0
   acl has_allow_list var(req.route),field(3,|) -m len gt 0
@@ -177,12 +195,46 @@ frontend routes
   acl redirects var(req.route),field(6,|) -m len gt 0
   acl has_password var(req.route),field(7,|) -m len gt 0
   acl has_fallback var(req.route),field(8,|) -m len gt 0
+  acl strips var(req.route),field(10,|) -m len gt 0
+  acl fallback_strips var(req.route),field(11,|) -m len gt 0
+  acl compresses var(txn.route),field(12,|) -m len gt 0
+  acl has_page var(req.route),field(14,|) -m len gt 0
+  acl has_options var(txn.route) -m found
   acl is_secure var(txn.scheme) -m str https
   acl is_second_pass so_id 101:104
   acl is_fallback_pass so_id 103 104
   http-request wait-for-body time 1h if {{ req.hdr_val(content-length) 1:{_SMALL_BODY} }}
   http-request allow if {{ stopping }} replaced !is_second_pass
   http-request set-var(txn.scheme) so_name
+"""
+
+_FOR_RELAYS = f"""\
+  bind "$HTTP_PROXIED" name http tcp-ut 5m accept-proxy
+  bind "$HTTPS_PROXIED" name https tcp-ut 5m {_TLS} accept-proxy
+"""
+
+# Through a relay, a load balancer's PROXY header follows that of the relay, but a listener reads only one. So this
+# proxy reads the first, and repeats it only for other clients. It needs no change in the relays of any version.
+_RELAYED = f"""\
+  mode tcp
+  timeout connect 2s
+  timeout client 1h
+  timeout server 1h
+  timeout client-fin 30s
+  bind "$HTTP_PROXIED" name http tcp-ut 5m accept-proxy
+  bind "$HTTPS_PROXIED" name https tcp-ut 5m accept-proxy
+  acl is_drained fc_pp_authority -m str {DRAINED}
+  use-server drained-balancer if is_drained is_balancer
+  use-server drained if is_drained
+  use-server %[so_name]-balancer if is_balancer !{{ dst {_HAND_OVER_ADDRESS} }}
+  use-server %[so_name] if TRUE
+"""
+_FOR_BALANCERS = f"""\
+  bind unix@{SOCKET_FOLDER}/relayed-http name http mode 600 accept-proxy
+  bind unix@{SOCKET_FOLDER}/relayed-https name https mode 600 {_TLS} accept-proxy
+  bind unix@{SOCKET_FOLDER}/relayed-drained name http id 105 mode 600 accept-proxy
+  acl is_drained so_id 105
+  tcp-request connection expect-proxy layer4 if is_balancer
 """
 
 # Most requests take this fast path, and skip all further rules.
@@ -201,21 +253,24 @@ unless {{ var(req.site) -m found }}
 # Each check needs a new connection, because an open one would not show that its node has been drained.
 _HEALTH_RESPONSE = "content-type text/plain hdr Cache-Control no-store hdr Connection close string"
 _HEALTH = f"""\
-  acl is_health path {HEALTH_PATH}
+  acl is_health path {HEALTH_PATH} {LOCAL_HEALTH_PATH}
+  acl needs_peers path {HEALTH_PATH}
   acl is_plain so_name http
   acl is_drained fc_pp_authority -m str {DRAINED}
   acl is_cut_off str({PEERS}),map_beg({MAP}),nbsrv eq 0
   http-request set-log-level silent if is_health is_plain
   http-request return status 503 {_HEALTH_RESPONSE} "This node is drained.\\n" if is_health is_plain is_drained
-  http-request return status 503 {_HEALTH_RESPONSE} "This node reaches no other.\\n" if is_health is_plain is_cut_off
+  http-request return status 503 {_HEALTH_RESPONSE} "This node reaches no other.\\n" if needs_peers is_plain is_cut_off
   http-request return status 200 {_HEALTH_RESPONSE} "OK\\n" if is_health is_plain
 """
 
 # A server may decode a path, ignore case, merge slashes, drop `;parameters` and resolve dots. So a request is refused
 # if it could mean another route there than here.
+# `txn.route` exists only for a route with a field from `fallback` on, so that the others can skip the rules for these.
 _NORMAL_PATH = r"""regsub('";[^/]*"',,g),url_dec,regsub('"[;?#][^/]*"',,g),concat(/),regsub('"[/\\x5c]+"',/,g),lower"""
 _ROUTING = rf"""  http-request set-var(req.route) var(req.site),concat(,req.path,/),map_beg({MAP})
   http-request deny deny_status 404 unless {{ var(req.route) -m found }}
+  http-request set-var(txn.route) var(req.route) unless {{ var(req.route) -m end ||||||| }}
   acl ambiguous var(req.path) -m reg -i '%00|;[^/]*(%2f|%5c|\x5c)'
   acl ambiguous var(req.normal) -m sub /../ /./
   acl ambiguous var(req.site),concat(normal,req.normal),map_beg({MAP}),strcmp(req.expected),bool -m bool
@@ -233,11 +288,16 @@ _MAINTENANCE_PAGE = (
     "<h1>This site is down for maintenance</h1><p>Please try again later.</p></body></html>"
 )
 _MAINTENANCE = f"""\
-  acl in_maintenance var(req.route),field(9,|) -m len gt 0
+  acl in_maintenance var(txn.route),field(9,|) -m len gt 0
   http-request set-var-fmt(req.exempt) \
 %[var(req.route),field(9,|)]_%[var(req.client),hex,length]_%[var(req.client),hex] if in_maintenance
-  http-request return status 503 content-type text/html hdr Cache-Control no-store hdr Retry-After 60 \
-string "{_MAINTENANCE_PAGE}\\n" if in_maintenance !{{ var(req.exempt),map_beg({MAP}) -m found }}
+  http-request set-var(req.page) var(req.route),field(14,|),concat(.html) \
+if in_maintenance !{{ var(req.exempt),map_beg({MAP}) -m found }}
+"""
+_PAGE_RESPONSE = "status 503 hdr Cache-Control no-store hdr Retry-After 60"
+_DEFAULT_MAINTENANCE = f"""\
+  http-request return {_PAGE_RESPONSE} \
+content-type text/html string "{_MAINTENANCE_PAGE}\\n" if {{ var(req.page) -m found }}
 """
 
 # A hash blocks its thread for milliseconds, so a table has the digests of accepted headers with their user lists.
@@ -266,10 +326,6 @@ _ASSET_PATHS = (
 # A stopping worker no longer accepts a second pass, and gRPC would lose its trailers there.
 _FORWARDING = f"""\
   http-request set-var(txn.backend) var(req.route),field(1,|)
-  acl is_asset path -m reg '{_ASSET_PATHS[0]}' '{_ASSET_PATHS[1]}'
-  http-request set-var-fmt(txn.backend) assets-%[so_name]/http1/all \
-if has_fallback METH_GET is_asset !is_second_pass !{{ stopping }}
-  http-request set-var(txn.backend) var(req.route),field(8,|) if is_fallback_pass has_fallback
   http-request set-var-fmt(txn.attributes) "Path=%[var(req.route),field(4,|)]; HttpOnly" if is_sticky !is_fallback_pass
   http-request set-var(txn.attributes) var(txn.attributes),concat('"; Secure"') if is_secure
   http-request set-var(txn.server) \
@@ -277,6 +333,21 @@ req.fhdr(cookie),regsub('"^(.*?; *)??{COOKIE}="',),field(1,;) if is_sticky
   http-response add-header Set-Cookie "{COOKIE}=%[srv_name]; %[var(txn.attributes)]" \
 if {{ var(txn.attributes) -m found }} !{{ srv_name,strcmp(txn.server) eq 0 }}
 {_REPEATABLE}\
+  http-request allow unless has_options
+  acl accepts_gzip req.hdr(accept-encoding) -m beg gzip
+  acl gzips var(req.suffix) -m found
+  http-request set-var(req.suffix) str(-gzip) if compresses accepts_gzip !cannot_close !is_second_pass !{{ stopping }}
+  http-request set-var(txn.backend) str(reused-gzip/http1/all) if gzips is_safe may_repeat_safe || gzips may_repeat
+  http-request set-var(txn.backend) str(second-pass-gzip/http1/all) if gzips !may_repeat
+  acl is_asset path -m reg '{_ASSET_PATHS[0]}' '{_ASSET_PATHS[1]}'
+  http-request set-var-fmt(txn.backend) assets-%[so_name]%[var(req.suffix)]/http1/all \
+if has_fallback METH_GET is_asset !is_second_pass !{{ stopping }}
+  http-request set-var(txn.backend) var(req.route),field(8,|) if is_fallback_pass has_fallback
+  http-request set-var(req.prefix) var(req.route),field(10,|) if strips !is_fallback_pass || strips !has_fallback
+  http-request set-var(req.prefix) var(req.route),field(11,|) if is_fallback_pass fallback_strips
+  http-request set-header X-Forwarded-Prefix %[var(req.prefix)] if {{ var(req.prefix) -m found }}
+  http-request set-var(req.page) var(req.route),field(14,|),concat(.html) \
+if has_page {{ var(txn.backend),field(1,/),nbsrv eq 0 }}
   use_backend %[var(txn.backend),field(1,/)] if is_safe may_repeat_safe
 .if version_atleast(3.0)
   use_backend second-pass if cannot_close !is_second_pass !may_repeat !{{ stopping }}
@@ -284,6 +355,18 @@ if {{ var(txn.attributes) -m found }} !{{ srv_name,strcmp(txn.server) eq 0 }}
   use_backend second-pass unless is_second_pass || may_repeat || {{ stopping }}
 .endif
   use_backend %[var(txn.backend,current-worker),field(1,/)]
+"""
+
+# This follows all passes and the sampling, which need the client's path. No converter of 2.6 takes a variable length.
+_STRIP = r"""  http-request set-path %[var(req.prefix),concat(|,req.path),regsub('"^([^|]*)[|]\1/?"',/)] \
+if { var(req.prefix) -m found }
+""".replace("\\\n", "")
+
+_RESPONSES = f"""\
+  http-after-response allow unless has_options
+  http-after-response replace-header Content-Type (.+) {_HIDDEN}\\1 \
+if is_second_pass compresses !{{ res.hdr_val(content-length) ge {_MIN_COMPRESSED} }}
+  http-after-response allow if is_second_pass
 """
 
 # The query is left out, because it may have secrets.
@@ -309,7 +392,7 @@ def capacity_for(layout: Layout) -> int:
 
 
 def files_of(layout: Layout) -> dict[str, str]:
-    """Return the configuration and the map by their paths."""
+    """Return the configuration, the map and the pages by their paths."""
     backends = [
         [f"backend route{number}", "  use-server %[var(txn.server)] if { var(txn.server) -m found }"]
         for number in range(capacity_for(layout))
@@ -320,15 +403,20 @@ def files_of(layout: Layout) -> dict[str, str]:
         f'  http-error status {code} content-type text/plain string "{text}.\\n"' for code, text in _ERRORS.items()
     )
     defaults = _DEFAULTS + _lines(errors)
+    balancers = _lines(f"  acl is_balancer src {item}" for item in networks_of(layout.settings.proxy_protocol_from))
+    page_rules = _lines(map(_page_rule, layout.pages))
     parts = (
         _PROCESS,
+        _ROOM_FOR_HEADERS if layout.header_names else "",
+        _relayed(balancers) if balancers else "",
         f"defaults\n{defaults}",
-        _SECOND_PASS,
-        *(_ASSETS.format(scheme=scheme, folder=SOCKET_FOLDER) for scheme in ("http", "https")),
+        *_passing_backends(),
         _LOGINS,
         sampling.TABLES,
         _lines(_user_lists(layout)),
         _LISTENERS,
+        balancers + _FOR_BALANCERS if balancers else _FOR_RELAYS,
+        _FIRST_RULES,
         _lines(_header_rules(layout.settings)),
         _ACCESS_LOG * layout.settings.access_log,
         _HOSTS,
@@ -338,17 +426,24 @@ def files_of(layout: Layout) -> dict[str, str]:
         _ROUTING,
         _lines(_redirect_rules(layout.settings)),
         _MAINTENANCE,
+        page_rules,
+        _DEFAULT_MAINTENANCE,
         _KNOWN_LOGIN,  # after the redirects, so that no browser sends a password without TLS
         _lines(map(_login_rule, layout.user_lists)),
         _NEW_LOGIN,
         streams.RULES,
         _FORWARDING,
+        _RESPONSES,
+        *map(_response_header_rules, sorted(layout.header_names)),
         f"defaults route-backends\n{defaults}",
         sampling.RULES,
+        _STRIP,
         _NEW_CONNECTION,
+        f"  http-request allow unless needs_page\n{page_rules}" if page_rules else "",
         *map(_lines, backends),
     )
-    return {CONFIG: "".join(parts), MAP: _lines(_map_lines(layout.entries))}
+    pages = {f"{CONFIG_FOLDER}/{name}.html": text for name, text in layout.pages.items()}
+    return pages | {CONFIG: "".join(parts), MAP: _lines(_map_lines(layout.entries))}
 
 
 def needs_reload(old: Layout, new: Layout, capacity: int, known: Collection[tuple[int, str]]) -> bool:
@@ -425,6 +520,41 @@ def _server_options(server: Server) -> str:
     return f"{server.address} weight {server.weight} {_POOL} {_CHECKS}{protocol}"
 
 
+def _passing_backends() -> Iterator[str]:
+    """Yield the backends that lead to the frontend again."""
+    bodies = {f"assets-{scheme}": _ASSETS.format(scheme=scheme, folder=SOCKET_FOLDER) for scheme in ("http", "https")}
+    bodies["second-pass"] = f"  option http-server-close\n{_SECOND_PASS}"
+    for name, body in bodies.items():
+        yield f"backend {name}\n{body}{_RESTORE_TYPE}"
+        yield f"backend {name}-gzip\n{_GZIP}{body}{_RESTORE_TYPE}"
+    yield f"backend reused-gzip\n  default-server {_POOL}\n{_GZIP}{_SECOND_PASS}{_RESTORE_TYPE}"
+
+
+def _relayed(balancers: str) -> str:
+    """Return the proxy for the connections of relays. `balancers` has the lines of the ACL."""
+    servers = []
+    for name in ("http", "https", "drained"):
+        address = f"unix@{SOCKET_FOLDER}/relayed-{name}"
+        servers += [f"  server {name} {address} send-proxy-v2", f"  server {name}-balancer {address}"]
+    return f"listen relayed\n{balancers}{_RELAYED}{_lines(servers)}"
+
+
+def _page_rule(name: str) -> str:
+    """Return the rule that sends a page. In a route's backend, `counters.py` counts the denial as an error."""
+    body = f"content-type 'text/html; charset=utf-8' file {CONFIG_FOLDER}/{name}.html"
+    return f"  http-request deny {_PAGE_RESPONSE} {body} if {{ var(req.page) -m str {name}.html }}"
+
+
+def _response_header_rules(name: str) -> str:
+    """Return the rules that replace or remove a header. No error gets a lifetime that is meant for the content."""
+    value = f"var(txn.route),field(13,|),concat(:{name}:),map_beg({MAP})"
+    condition = "if { status lt 400 }" if name in ("cache-control", "expires") else "if"
+    return (
+        f"  http-after-response del-header {name} {condition} {{ {value} -m found }}\n"
+        f"  http-after-response add-header {name} %[{value},b64dec] {condition} {{ {value} -m len gt 1 }}\n"
+    )
+
+
 def _user_lists(layout: Layout) -> Iterator[str]:
     for name, users in layout.user_lists.items():
         yield f"userlist {name}"
@@ -454,6 +584,8 @@ def _gateway_rules(settings: RouterSettings) -> Iterator[str]:
 
 def _header_rules(settings: RouterSettings) -> Iterator[str]:
     """Yield the rules that take the client and the scheme from trusted proxies, and drop the claims of others."""
+    # CGI, PHP and WSGI give these the same variable as X-Real-IP.
+    yield from (f"  http-request del-header {name}" for name in ("x_real_ip", "x_real-ip", "x-real_ip"))
     forged = "  http-request del-header forwarded -m sub"
     host = "  http-request add-header X-Forwarded-Host %[req.fhdr(host)]"
     if not (networks := networks_of(settings.trusted_proxies)):

@@ -31,15 +31,15 @@ def is_prepared(folder: Path) -> bool:
 def write(folder: Path, files: Mapping[str, str]) -> None:
     owner = (folder / config.CONFIG_FOLDER).stat()
     for path, text in files.items():
-        with open(create_private_file(folder / path), "w", encoding="ascii") as file:
+        with open(create_private_file(folder / path), "w", encoding="utf-8") as file:
             os.fchown(file.fileno(), owner.st_uid, owner.st_gid)
             file.write(text)
 
 
-def remove_keys(folder: Path) -> None:
-    """Remove the certificates' files, which HAProxy reads only during a reload."""
-    for path in (folder / config.CONFIG_FOLDER).glob("*.pem"):
-        if path != folder / certificates.PLACEHOLDER:
+def remove_loaded(folder: Path) -> None:
+    """Remove the files of certificates and pages, which HAProxy reads only during a reload."""
+    for path in (folder / config.CONFIG_FOLDER).iterdir():
+        if path.suffix in (".pem", ".html") and path != folder / certificates.PLACEHOLDER:
             path.unlink()
 
 

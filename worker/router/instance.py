@@ -63,7 +63,7 @@ class Instance:
             log.warning("HAProxy has refused a change; reloading it", error=str(error))
             is_changed = False
         # The map has changed first, so a route with a new password is closed even if the reload fails.
-        if not (is_changed and process.has_users_of(layout)) and may_reload:
+        if not (is_changed and process.has_rules_for(layout)) and may_reload:
             await self._reload(process, layout_of(state, {}, peers), entries)
         rejected = (
             RouteError(entries[path].certificate_id, f"HAProxy rejects the certificate: {reason}")
@@ -138,7 +138,7 @@ class Instance:
             async with asyncio.timeout(_RELOAD_TIMEOUT):
                 await self._replace(old)
         finally:
-            await asyncio.to_thread(folder.remove_keys, self.folder)
+            await asyncio.to_thread(folder.remove_loaded, self.folder)
         if (new := await self._follow(await Process.connect(self.folder))) is old:
             raise CommandError("HAProxy has started no new worker")
         new.started_with(layout)

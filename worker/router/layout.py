@@ -13,7 +13,8 @@ cannot match each other's inputs:
 | `HOST:normal/path/` | the path in lower case; only for hosts with an allow-list or a password |
 | `HOST:no-acme` | present if the host's services get the requests of ACME challenges |
 | `LIST_LENGTH_PREFIX` | present if the allow-list has the addresses whose hex digits have this length and prefix |
-| `/peers` | the backend that probes other routers, if there is one |
+| `:DIGEST:NAME:` | the value of a response header; see `headers.py` |
+| `:peers` | the backend that probes other routers, if there is one |
 """
 
 import hashlib
@@ -29,8 +30,10 @@ from core.errors import InvalidArgument
 from core.model.router_messages import RouteError, RouterSettings, RouterState, RouteServer
 from core.model.routes import Maintenance, Route
 from core.settings.passwords import as_configured, parse_users
+from core.settings.route_responses import MAX_PAGE
 from core.settings.routes import AUTO, H2C, HTTPS, MAX_CLUSTER_ROUTES, MAX_PATH, OFF
 from core.words import shortened
+from worker.router.headers import headers_of
 
 HOST = re.compile(r"(?:\*\.)?[a-z0-9][a-z0-9.-]{0,252}")
 _PATH = re.compile(r"/|(?:/[A-Za-z0-9._~@:+=-]+)+")
@@ -46,7 +49,7 @@ RouteId = tuple[str, str]
 """A service's id and a route's key."""
 FALLBACK = "fallback"
 """Replaces the service's id in the `RouteId` of a route's second backend, which has the servers of its `Fallback`."""
-PEERS = "/peers"
+PEERS = ":peers"
 """Stands for the other routers: as the service in a `RouteId`, as the protocol of their servers, and as a key."""
 
 
@@ -71,6 +74,10 @@ class Layout:
     """The users and their hashes, by `_Target.user_list`. The list of a missing or invalid secret is empty."""
     compared: Mapping[int, tuple[str, ...]]
     """The names of the servers among which outliers are avoided, by backend."""
+    header_names: frozenset[str]
+    """Those that any route sets, in lower case."""
+    pages: Mapping[str, str] = field(repr=False)
+    """The HTML by `_Target.page`, which is its digest."""
 
 
 class _Target(NamedTuple):
@@ -89,6 +96,13 @@ class _Target(NamedTuple):
     """The backend for assets that `backend` does not find, in the same form."""
     maintenance: str = ""
     """The allow-list of the clients that do not get the maintenance page."""
+    stripped: str = ""
+    """The prefix that the paths lose."""
+    fallback_stripped: str = ""
+    compresses: str = ""
+    headers: str = ""
+    """A `Headers.prefix`."""
+    page: str = ""
 
 
 class _Served(NamedTuple):
@@ -97,6 +111,8 @@ class _Served(NamedTuple):
     fallback: str
     """Both in the form of `_Target.backend`."""
     maintenance: Maintenance | None
+    fallback_strips: bool
+    page: str
 
 
 def layout_of(state: RouterState, backends: Mapping[RouteId, int], peers: Sequence[str] = ()) -> Layout:
@@ -128,7 +144,8 @@ def layout_of(state: RouterState, backends: Mapping[RouteId, int], peers: Sequen
             if service.avoids_outliers and len(own) > 1 and not any(server.is_canary for server in usable):
                 compared[number] = tuple(own)
     served = {route.key: route for paths in by_host.values() for _, route in paths.values()}
-    for key, (route, usable) in _fallbacks(state, served).items():
+    fallbacks = _fallbacks(state, served)
+    for key, (route, usable) in fallbacks.items():
         number = numbers.setdefault((FALLBACK, key), len(numbers))
         backend_fields[FALLBACK, key] = f"route{number}/{_protocol(route)}/safe"
         servers.update(((number, name), server) for name, server in _servers(route, usable, 0))
@@ -138,9 +155,19 @@ def layout_of(state: RouterState, backends: Mapping[RouteId, int], peers: Sequen
         servers.update(((number, name), server) for name, server in peer_servers.items())
         entries[PEERS] = f"route{number}"
     maintenance = {service.id: service.maintenance for service in state.services}
+    texts = {name: text for service in state.services for name, text in service.pages.items()}
+    digests = {name: digest(text.encode()) for name, text in texts.items() if 0 < len(text.encode()) <= MAX_PAGE}
+    pages = {page: texts[name] for name, page in digests.items()}
     for host, paths in by_host.items():
         routes = [
-            _Served(route, backend_fields[owner, key], backend_fields.get((FALLBACK, key), ""), maintenance[owner])
+            _Served(
+                route,
+                backend_fields[owner, key],
+                backend_fields.get((FALLBACK, key), ""),
+                maintenance[owner],
+                fallback_strips=key in fallbacks and fallbacks[key][0].strip,
+                page=digests.get(route.page, ""),
+            )
             for (owner, key), route in paths.values()
         ]
         entries.update(_host_entries(host, routes, state.settings))
@@ -153,7 +180,8 @@ def layout_of(state: RouterState, backends: Mapping[RouteId, int], peers: Sequen
                 errors.append(_error(service_id, route, f"the name {_quoted(name)} is invalid or has another route"))
             else:
                 entries.update(redirect)
-    return Layout(state.settings, numbers, servers, entries, tuple(errors), user_lists, compared)
+    header_names = frozenset(name for route in served.values() for name in headers_of(route.headers).names)
+    return Layout(state.settings, numbers, servers, entries, tuple(errors), user_lists, compared, header_names, pages)
 
 
 def _peer_servers(peers: Sequence[str]) -> dict[str, Server]:
@@ -248,7 +276,7 @@ def _fallbacks(state: RouterState, served: Mapping[str, Route]) -> dict[str, tup
             if not usable or route.key not in served or not _admits_same_clients(route, served[route.key]):
                 continue
             # If a service takes a route over, the earlier pages come from the other service, not from its old tasks.
-            if route.key not in found or route not in map(as_configured, service.routes):
+            if route.key not in found or all(own.key != route.key for own in service.routes):
                 found[route.key] = (route, usable)
     return found
 
@@ -292,7 +320,8 @@ def _host_entries(host: str, routes: Sequence[_Served], settings: RouterSettings
         entries[f"{host}:no-acme"] = "1"
     has_paths = any(item.route.path != "/" for item in routes)
     is_guarded = has_paths and any(item.route.allow or item.route.password for item in routes)
-    for route, backend, fallback, maintenance in routes:
+    for route, backend, fallback, maintenance, fallback_strips, page in routes:
+        headers = headers_of(route.headers)
         prefix = route.path.removesuffix("/") + "/"
         target = _Target(
             backend=backend,
@@ -303,9 +332,15 @@ def _host_entries(host: str, routes: Sequence[_Served], settings: RouterSettings
             user_list=_user_list(route.password) if route.password else "",
             fallback=fallback,
             maintenance=_allow_list(maintenance.allow).name if maintenance else "",
+            stripped=route.path if route.strip else "",
+            fallback_stripped=route.path if fallback_strips else "",
+            compresses="1" if route.compress else "",
+            headers=headers.prefix,
+            page=page,
         )
         entries[f"{host}:{prefix}"] = "|".join(target)
-        if not (has_paths or route.allow or route.password or route.sticky or fallback or maintenance):
+        entries.update(headers.entries)
+        if target == _Target(backend, target.needs_tls):
             entries[f"{host}:https:"] = target.backend
             if not target.needs_tls:
                 entries[f"{host}:http:"] = target.backend
@@ -330,7 +365,8 @@ def _users(lines: str) -> Mapping[str, str]:
 
 
 def _redirect_entries(name: str, route: Route, settings: RouterSettings) -> dict[str, str]:
-    target = _Target(needs_tls=_needs_tls(route, settings), redirect_host=route.host)
+    headers = headers_of(route.headers).prefix
+    target = _Target(needs_tls=_needs_tls(route, settings), redirect_host=route.host, headers=headers)
     entries = {f"{name}::": f"{name}:", f"{name}:/": "|".join(target)}
     return entries if route.tls == AUTO else entries | {f"{name}:no-acme": "1"}
 

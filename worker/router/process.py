@@ -46,6 +46,8 @@ class Process:
         self.is_closed = False
         self._user_lists: Mapping[str, Mapping[str, str]] = {}
         """Those of the worker's configuration. No command changes them."""
+        self._header_names: frozenset[str] = frozenset()
+        self._pages: frozenset[str] = frozenset()
         self._capacity = 0
         self._is_canary: dict[tuple[int, str], bool] = {}
         """For all servers that the worker has, including the removed ones."""
@@ -100,10 +102,14 @@ class Process:
     def started_with(self, layout: Layout) -> None:
         self._capacity, self.needs_reload = config.capacity_for(layout), False
         self._user_lists = layout.user_lists
+        self._header_names = layout.header_names
+        self._pages = frozenset(layout.pages)
         self._record(layout)
 
-    def has_users_of(self, layout: Layout) -> bool:
-        """Return whether the worker accepts the right users on all routes. Lists that no route needs do not matter."""
+    def has_rules_for(self, layout: Layout) -> bool:
+        """Return whether the worker has the users, pages and header names of all routes. Further ones do not matter."""
+        if not (self._header_names.issuperset(layout.header_names) and self._pages.issuperset(layout.pages)):
+            return False
         return all(self._user_lists.get(name, {}) == users for name, users in layout.user_lists.items())
 
     async def change(self, layout: Layout) -> bool:

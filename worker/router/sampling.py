@@ -24,6 +24,7 @@ backend sampled-responses
 """
 
 # Only `http-after-response` sees the router's own errors, and in version 2.6 only its conditions can raise a counter.
+# Its action changes nothing; `allow` would skip the frontend's rules.
 # `http_fail_cnt` would not do: in version 3.0, it includes clients that have left.
 _NO_QUERY = """regsub('"[?].*"',?)"""
 RULES = f"""\
@@ -39,7 +40,7 @@ RULES = f"""\
 g%[res.hdr_val(grpc-status)] l%[res.fhdr(location)]" if is_sampled
   http-response track-sc2 var(txn.row),{_NO_QUERY} table sampled-responses if is_sampled
   http-response sc-set-gpt0(2) date if is_sampled
-  http-after-response allow if is_sampled {{ status ge 500 }} !{{ sc2_tracked }} {{ sc1_inc_gpc0 gt 0 }}
+  http-after-response strict-mode on if is_sampled {{ status ge 500 }} !{{ sc2_tracked }} {{ sc1_inc_gpc0 gt 0 }}
 """
 
 # `show table` writes a backslash before each space of a key.

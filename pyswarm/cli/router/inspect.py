@@ -30,6 +30,8 @@ def _lines(router: api.Router) -> Iterator[str]:
     yield f"HTTP port:\t{spec['HTTPPort']}"
     yield f"HTTPS port:\t{spec['HTTPSPort'] if spec['TLS'] else 'none, because TLS is off'}"
     yield f"Trusted proxies: {', '.join(spec['TrustedProxies']) or 'none'}"
+    if balancers := spec.get("ProxyProtocolFrom"):
+        yield f"PROXY protocol:\tfrom {', '.join(balancers)}"
     yield f"Access log:\t{'on' if spec.get('AccessLog') else 'off'}"
     yield f"Replicas:\t{_wanted_replicas(router)}"
     yield f"Image:\t\t{spec['Image'] or _default_image(router['DefaultImage'])}"

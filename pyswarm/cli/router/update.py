@@ -39,6 +39,13 @@ def _parse_replicas(text: str) -> int:
     metavar="CIDR",
     help=f"Accept X-Forwarded headers from these addresses; repeatable. Replaces the list, and '{_NONE}' empties it.",
 )
+@click.option(
+    "--proxy-protocol-from",
+    "balancers",
+    multiple=True,
+    metavar="CIDR",
+    help=f"Expect the PROXY protocol from these balancers; repeatable. Replaces the list, and '{_NONE}' empties it.",
+)
 @click.option("--access-log/--no-access-log", default=None, help=f"Log each request; see `service logs {ROUTER_NAME}`.")
 @click.option("--image", help="An image with HAProxy 2.6 or later, like haproxy:3.2.")
 @click.option("--default-image", is_flag=True, help="Make the image again from the leader's installed HAProxy.")
@@ -103,8 +110,9 @@ def _changes(given: dict[str, FlagValue]) -> api.RouterUpdate:
         AccessLog=given["access_log"],
     )
     if given["proxies"]:
-        listed = [item.strip() for text in given["proxies"] for item in text.split(",")]
-        changes["TrustedProxies"] = [] if listed == [_NONE] else listed
+        changes["TrustedProxies"] = _networks(given["proxies"])
+    if given["balancers"]:
+        changes["ProxyProtocolFrom"] = _networks(given["balancers"])
     if given["default_image"]:
         changes |= {"Image": "", "RenewImage": True}
     if given["replicas"] is not None or given["is_global"]:
@@ -112,6 +120,11 @@ def _changes(given: dict[str, FlagValue]) -> api.RouterUpdate:
     if given["force"]:
         changes["Restart"] = True
     return changes
+
+
+def _networks(texts: tuple[str, ...]) -> list[str]:
+    listed = [item.strip() for text in texts for item in text.split(",")]
+    return [] if listed == [_NONE] else listed
 
 
 def _service_of(client: Client, router: api.Router) -> api.Service | None:

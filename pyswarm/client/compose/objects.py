@@ -3,10 +3,12 @@
 import base64
 from pathlib import Path
 
+from core.errors import InvalidArgument
 from core.limits import MAX_DATA
+from core.settings.route_responses import parse_page
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import is_external, labelled, object_name
-from pyswarm.client.compose.routes import secrets_of_routes
+from pyswarm.client.compose.routes import pages_of_routes, secrets_of_routes
 from pyswarm.client.compose.section import Section
 from pyswarm.common import api
 
@@ -26,6 +28,8 @@ def file_bodies(stack: Stack, name: str, kind: str) -> list[api.SecretSpec]:
         if is_external(definition) or key in only_for_builds:
             continue
         data, limit = _data(definition, stack), MAX_DATA[kind.removesuffix("s")]
+        if kind == "configs" and any(key in pages_of_routes(service) for service in stack.services.values()):
+            _check_page(definition, key, data)
         if not 0 < len(data) < limit:
             definition.fail("", f"the data has {len(data)} bytes: it needs at least 1, and less than {limit}")
         body: api.SecretSpec = {
@@ -39,6 +43,13 @@ def file_bodies(stack: Stack, name: str, kind: str) -> list[api.SecretSpec]:
             definition.fail("driver", "pyswarm has no drivers for secrets: use `file`")
         bodies.append(body)
     return bodies
+
+
+def _check_page(definition: Section, key: str, data: bytes) -> None:
+    try:
+        parse_page(data, key)
+    except InvalidArgument as error:
+        definition.fail("", error.message)
 
 
 def _sources(users: list[Section], kind: str) -> set[str]:

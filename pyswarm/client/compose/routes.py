@@ -10,9 +10,9 @@ from core.model.routes import Route
 from core.settings.routes import (
     AUTO,
     FLAG_KEYS,
-    LIST_KEYS,
     OFF,
     SECRET,
+    SEPARATORS,
     parse_field,
     parse_route,
     with_default_port,
@@ -27,13 +27,16 @@ from pyswarm.client.inputs.routes import short_route
 KEY = "x-routes"
 
 
-def labels_with_routes(service: Section, secrets: Mapping[str, Table], stack: str) -> dict[str, str]:
+def labels_with_routes(
+    service: Section, secrets: Mapping[str, Table], configs: Mapping[str, Table], stack: str
+) -> dict[str, str]:
     """Return the service's `deploy.labels` with the labels for its routes. Raises StackError."""
     ports = [port.whole("target") or 0 for port in service.sections("ports") if port.text("protocol").lower() == "tcp"]
     routes: dict[str, Route] = {}
     for item in _items(service):
         try:
             route = _with_secret_names(parse_route(with_default_port(_fields(item), ports)), item, secrets, stack)
+            route = _with_config_name(route, item, configs, stack)
         except StackError:
             raise
         except InvalidArgument as error:
@@ -48,6 +51,11 @@ def secrets_of_routes(service: Table) -> set[str]:
     items = [item for item in service.get(KEY) or () if isinstance(item, Table)]
     routes = (Route(tls=str(item.get("tls")), password=str(item.get("password") or "")) for item in items)
     return {name for route in routes for name in route.all_secrets}
+
+
+def pages_of_routes(service: Table) -> set[str]:
+    """Return the file's names of the configs that hold pages for the service's routes."""
+    return {text_of(item["page"]) for item in service.get(KEY) or () if isinstance(item, Table) and "page" in item}
 
 
 def mistaken_route_keys(service: Section) -> Iterator[tuple[Section, str, str]]:
@@ -83,21 +91,41 @@ def _long_form(item: Any, place: Place, path: str) -> Table:
 def _fields(item: Section) -> dict[str, str]:
     fields = {}
     for key, value in item.table.items():
-        if key.startswith("x-") or (key in LIST_KEYS and value == [] and key != "allow"):
+        if key.startswith("x-") or (key in SEPARATORS and value in ([], {}) and key != "allow"):
             continue
-        values = value if isinstance(value, list) and key in LIST_KEYS else [value]
+        values = value if isinstance(value, list) and key in SEPARATORS else [value]
+        if key == "headers" and isinstance(value, dict):
+            values = list(_header_lines(item.section(key)))
         if any(isinstance(each, dict | list) for each in values):
-            item.fail(key, "must be text or a list of texts" if key in LIST_KEYS else "must be a single value")
+            item.fail(key, "must be text or a list of texts" if key in SEPARATORS else "must be a single value")
         if key == "tls" and isinstance(value, bool):
             values = [AUTO if value else OFF]
         elif key in FLAG_KEYS and value is not None:
             values = [bool(item.flag(key))]
-        fields[key] = ",".join(map(text_of, values))
+        fields[key] = SEPARATORS.get(key, ",").join(map(text_of, values))
         try:
             parse_field(key, fields[key])
         except InvalidArgument as error:
             item.fail(key, error.message)
     return fields
+
+
+def _header_lines(headers: Section) -> Iterator[str]:
+    """Yield a line for each header. A value of several lines, such as a long policy, becomes one."""
+    for name, value in headers.table.items():
+        if isinstance(value, dict | list):
+            headers.fail(name, "must be a single value")
+        yield " ".join(map(str.strip, f"{name}: {text_of(value)}".splitlines()))
+
+
+def _with_config_name(route: Route, item: Section, configs: Mapping[str, Table], stack: str) -> Route:
+    """Return the route with the name that the config of its page has in the cluster."""
+    key = route.page
+    if not key:
+        return route
+    if key not in configs:
+        item.fail("page", undefined(key, "configs", configs))
+    return replace(route, page=object_name(stack, key, Section(configs[key], f"configs.{key}")))
 
 
 def _with_secret_names(route: Route, item: Section, secrets: Mapping[str, Table], stack: str) -> Route:

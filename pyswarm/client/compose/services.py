@@ -64,7 +64,7 @@ def service_body(stack: Stack, name: str, key: str) -> api.ServiceSpec:
 
 
 def _labels(service: Section, stack: Stack, name: str, key: str) -> dict[str, str]:
-    labels = labels_with_routes(service, stack.secrets, name)
+    labels = labels_with_routes(service, stack.secrets, stack.configs, name)
     for family in FAMILIES:
         if family is not SIDECAR:  # other keys make sidecars too
             labels |= family_labels(service, family)

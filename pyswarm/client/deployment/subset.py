@@ -42,7 +42,7 @@ def chosen_part(client: Client, desired: DesiredStack, references: Collection[st
 def limited_to(desired: DesiredStack, names: Collection[str], with_routes: bool = True) -> DesiredStack:
     """Return only the services `names`, and the networks, secrets, configs and copied files that they use.
 
-    `with_routes` includes the secrets of their routes.
+    `with_routes` includes the secrets and pages of their routes.
     """
     specs = [spec for spec in desired.services if spec["Name"] in names]
     networks = {network["Target"] for spec in specs for network in spec["TaskTemplate"].get("Networks") or ()}
@@ -50,6 +50,7 @@ def limited_to(desired: DesiredStack, names: Collection[str], with_routes: bool 
     if with_routes:
         routes = [route for spec in specs for route in valid_routes(spec["Labels"])]
         files |= {("secret", name) for route in routes for name in route.all_secrets}
+        files |= {("config", route.page) for route in routes if route.page}
     mounted = {mount.get("Files") for spec in specs for mount in mounts_of(spec)}
     archives = [archive for archive in desired.copied.archives if archive.reference in mounted]
     return desired._replace(

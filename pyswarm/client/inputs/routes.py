@@ -1,7 +1,7 @@
 """Parses the texts that describe routes in flags and compose files."""
 
 from core.errors import InvalidArgument
-from core.settings.routes import FLAG_KEYS, LIST_KEYS, parse_field
+from core.settings.routes import FLAG_KEYS, SEPARATORS, SETTINGS, parse_field
 from pyswarm.client.inputs.fields import fields
 
 
@@ -10,12 +10,18 @@ def parse_route_flag(text: str) -> dict[str, str]:
 
     The key of a list may be repeated.
     """
-    pairs = fields(text) if text.partition("=")[0].replace(",", "").isalpha() and "=" in text else None
+    pairs = fields(text) if text.partition("=")[0].replace(",", "").replace('"', "").isalpha() and "=" in text else None
     found = short_route(text) if pairs is None else {}
     for key, value in pairs or ():
-        if key in found and key not in LIST_KEYS:
+        if "headers" in found and key not in SETTINGS:
+            raise InvalidArgument(
+                f'unknown key {key!r}: put a header with commas in quotes, as in "headers=Vary: A, B"'
+            )
+        if key in found and key not in SEPARATORS:
             raise InvalidArgument(f"{key} is given twice: use one flag for each route")
-        found[key] = f"{found[key]},{value}" if key in found else value or ("true" if key in FLAG_KEYS else "")
+        found[key] = (
+            found[key] + SEPARATORS[key] + value if key in found else value or ("true" if key in FLAG_KEYS else "")
+        )
     for key, value in found.items():
         parse_field(key, value)
     return found

@@ -23,6 +23,10 @@ class Route(TypedDict):
     Idempotent: bool
     Password: NotRequired[str]
     Check: NotRequired[str]
+    Strip: NotRequired[bool]
+    Headers: NotRequired[Sequence[str]]
+    Compress: NotRequired[bool]
+    Page: NotRequired[str]
     ServiceID: str
     ServiceName: str
     Stack: str
@@ -54,6 +58,7 @@ class RouterSpec(TypedDict, total=False):
     HTTPSPort: int
     TLS: bool
     TrustedProxies: list[str]
+    ProxyProtocolFrom: list[str]
     Image: str
     Replicas: int
     Global: bool

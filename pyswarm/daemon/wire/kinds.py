@@ -101,6 +101,7 @@ def _of_router(router: Router) -> dict[str, str]:
         "https-port": str(spec.https_port),
         "tls": "on" if spec.tls else "off",
         "trusted-proxies": ",".join(spec.trusted_proxies),
+        "proxy-protocol-from": ",".join(spec.proxy_protocol_from),
         "access-log": "on" if spec.access_log else "off",
         "image": spec.image or router.default_image,
         "replicas": "global" if spec.is_global else str(spec.replicas or "auto"),

@@ -20,6 +20,7 @@ _SETTINGS = {
     "HTTPSPort": "https_port",
     "TLS": "tls",
     "TrustedProxies": "trusted_proxies",
+    "ProxyProtocolFrom": "proxy_protocol_from",
     "Image": "image",
     "Replicas": "replicas",
     "Global": "is_global",

@@ -7,6 +7,7 @@ from core.settings.routes import PREFIX, is_wildcard
 from pyswarm.client.connection import ApiPath
 from pyswarm.client.formatting import natural_sort_key, seconds_of
 from pyswarm.client.texts.findings import ERROR, PROGRESS, WARNING
+from pyswarm.client.texts.routes import options_text
 from pyswarm.client.texts.traffic import error_text, latency_text
 from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster
@@ -68,6 +69,8 @@ def routes_tables(context: Context, services: Iterable[api.Service]) -> list[Vie
     ]
     if context.page.path[:1] != ("service",):
         columns.append(Column("Service", _service, lambda route: natural_sort_key(route["ServiceName"]), is_minor=True))
+    if any(map(options_text, rows)):
+        columns.append(Column("Options", options_text, options_text, is_minor=True))
     columns += _traffic_columns(context.cluster)
     columns += [
         Column("Certificate", lambda route: _certificate(route, context.now), _expiry, is_minor=True),

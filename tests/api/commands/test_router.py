@@ -38,6 +38,8 @@ async def test_each_flag_changes_only_its_settings(pyswarm, cluster):
             "--no-tls --trusted-proxy 10.0.0.1,10.1.0.0/16 --trusted-proxy FD00::/8",
             {"tls": False, "trusted_proxies": ("10.0.0.1/32", "10.1.0.0/16", "fd00::/8")},
         ),
+        ("--proxy-protocol-from 10.0.0.1", {"proxy_protocol_from": ("10.0.0.1/32",)}),
+        ("--proxy-protocol-from none", {"proxy_protocol_from": ()}),
         ("--access-log", {"access_log": True}),
         ("--replicas 2 --image haproxy:3", {"replicas": 2, "is_global": False, "image": "haproxy:3"}),
         (
@@ -63,6 +65,7 @@ async def test_each_flag_changes_only_its_settings(pyswarm, cluster):
         ({"TrustedProxies": ["10.0.0.1/8"]}, "without host bits"),
         ({"TrustedProxies": ["fe80::1%\nlisten x"]}, "invalid trusted proxy"),
         ({"TrustedProxies": ["10.0.0.1"] * 101}, "at most 100"),
+        ({"ProxyProtocolFrom": ["lb.example.com"]}, "invalid load balancer"),
         ({"Image": "two words"}, "invalid image"),
         ({"Image": "pyswarm.invalid/missing"}, "not found in the cluster"),
         ({"Image": "haproxy:3", "RenewImage": True}, "not the default one"),

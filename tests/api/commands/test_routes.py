@@ -7,7 +7,9 @@ from typing import Any
 import pytest
 
 from core.model import Secret
+from core.settings.route_responses import MAX_PAGE
 from core.settings.routes import valid_routes
+from manager.routing.passwords import password_lines
 from tests.support.commands.docker_cli import DockerCli, Result
 from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.data.passwords import BCRYPT, SHA_256, TWO
@@ -281,3 +283,57 @@ async def test_maintenance_without_effect_is_refused(pyswarm: PyswarmCli, stacks
     for words, error in errors.items():
         result = await pyswarm.run("maintenance", *words.split())
         assert (result.exit, error in result.stderr) == (1, True), result.stderr
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "latin-1"])
+async def test_users_work_as_editors_save_them(
+    pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path, encoding: str
+) -> None:
+    (tmp_path / "users").write_text(f"ana:{BCRYPT}\r\n# Jürgen\r\n", encoding=encoding)
+    await pyswarm("secret", "create", "users", str(tmp_path / "users"))
+    await pyswarm(*CREATE, "--name=web", "--route=host=a.test,port=80,password=users", "nginx")
+    assert password_lines(cluster.store, "users") == f"ana:{BCRYPT}"
+
+
+async def test_flag_sets_options_and_the_page_must_exist_stay_and_fit(
+    pyswarm: PyswarmCli, cluster: MemoryCluster
+) -> None:
+    settings = 'port=80,strip=true,"headers=Vary: A, ""B""",headers=Server:,compress=true,page=sorry'
+    create = (*CREATE, "--name=web", f"--route=host=a.test,path=/api,{settings}", "nginx")
+    assert "pyswarm config create sorry FILE" in (await pyswarm.run(*create)).stderr
+    await pyswarm("config", "create", "sorry", "-", stdin="Sorry")
+    await pyswarm(*create)
+    assert valid_routes(cluster.store.service_by_name("web").spec.labels)[0].headers == ('Vary: A, "B"', "Server:")
+    assert settings in (await pyswarm("service", "inspect", "--pretty", "web")).stdout
+    assert "strip,headers,compress,page" in (await pyswarm("route", "ls")).stdout
+    assert "web, as the page of a route" in (await pyswarm.run("config", "rm", "sorry")).stderr
+    too_large = await pyswarm.run("config", "update", "sorry", "-", stdin="x" * (MAX_PAGE + 1))
+    assert "has 30001 bytes, but can have 30000" in too_large.stderr
+
+
+async def test_compose_file_has_options_and_a_page(pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path) -> None:
+    async def run(verb: str, html: str = "Sorry", **keys: object) -> Result:
+        (tmp_path / "sorry.html").write_text(html)
+        web = {"image": "nginx", "x-routes": [{"host": "a.test", "port": 80, "page": "sorry", **keys}]}
+        file = tmp_path / "stack.yml"
+        file.write_text(json.dumps({"services": {"web": web}, "configs": {"sorry": {"file": "./sorry.html"}}}))
+        return await pyswarm.run("stack", verb, "-d", "--resolve-image=never", f"-c={file}", "shop")
+
+    refusals = {
+        "undefined config 'sorry.html'": {"page": "sorry.html"},
+        "configs.sorry: the page in config sorry has 30002 bytes": {"html": "é" * 15_001},
+        "no path to strip": {"strip": True},
+        "cannot replace the header content-length": {"headers": {"content-length": 1}},
+        "printable ASCII": {"headers": ["A: b\rC: d"]},
+        "given twice": {"headers": {"A": 1, "a": 2}},
+        "4000 bytes": {"headers": {"A": "a" * 4000}},
+    }
+    for reason, keys in refusals.items():
+        assert reason in (await run("deploy", **keys)).stderr
+    assert "page=shop_sorry" in (await run("plan")).stdout
+    assert [(await run("deploy", html)).exit for html in ("One", "Two")] == [0, 0]
+    assert cluster.store.config_by_name("shop_sorry").spec.data == b"Two"
+    planned = await run("plan", headers={"A": "b;\nc\n", "Server": ""}, compress=True)
+    assert "headers=A: b; c,headers=Server:,compress=true" in planned.stdout
+    await pyswarm("stack", "rm", "shop")
+    assert cluster.store.config_by_name("shop_sorry") is None

@@ -25,7 +25,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
 
 GUIDES = (
     *("first-application", "deploy", "settings", "ci", "scheduled-jobs", "firewalls-and-cdns", "monitoring"),
-    *("unattended", "servers", "recovery", "checklist", "teams", "troubleshooting"),
+    *("front-end-and-api", "unattended", "servers", "recovery", "checklist", "teams", "troubleshooting"),
 )
 FAILOVER = ("failover", "failover-repairs")
 """These continue the first guide, and replace the database that the others need."""

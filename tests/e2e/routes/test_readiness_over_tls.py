@@ -1,4 +1,4 @@
-"""The readiness check of a route with `protocol: https`. This process takes the place of the task."""
+"""The readiness check of a route with `protocol: https` or `strip`. This process takes the place of the task."""
 
 import asyncio
 import os
@@ -31,3 +31,18 @@ async def test_task_with_any_certificate_is_ready_once_it_responds_without_a_ser
     async with serving(respond, "0.0.0.0", port, context), asyncio.timeout(60):
         await check.until_ready(print)
     assert (check.latest.state, statuses) == (ReadyState.READY, [])
+
+
+@pytest.mark.parametrize(("path", "wanted"), [("", "/"), ("/api/up", "/up"), ("/apis", "/apis")])
+async def test_check_has_the_path_that_the_router_would_send(path, wanted):
+    port, seen = free_port(), []
+
+    async def respond(request):
+        seen.append((request.path, request.headers["X-Forwarded-Prefix"]))
+        return web.Response()
+
+    labels = route_labels([Route("shop.test", "/api", port, check=path, strip=True)])
+    check = ReadinessCheck(Task(spec=TaskSpec(service_labels=labels)), os.getpid(), frozenset([port]))
+    async with serving(respond, "0.0.0.0", port), asyncio.timeout(60):
+        await check.until_ready(print)
+    assert seen == [(wanted, "/api")]

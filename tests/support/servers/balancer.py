@@ -31,7 +31,7 @@ listen nodes
   bind 127.0.0.1:{port}
   balance roundrobin
   option httpchk GET {path}
-  default-server check port 80 inter 1s fall 2 rise 2
+  default-server check port 80 inter 1s fall 2 rise 2 {options}
 """
 
 
@@ -55,12 +55,13 @@ class Balancer:
 
 
 @contextmanager
-def run_balancer(addresses: Sequence[str]) -> Iterator[Balancer]:
+def run_balancer(addresses: Sequence[str], options: str = "") -> Iterator[Balancer]:
+    """Run a balancer for the nodes with these addresses. `options` are those of HAProxy's servers."""
     port = free_port(2)
     servers = "".join(f"  server {address} {address}:443\n" for address in addresses)
     with tempfile.TemporaryDirectory() as folder:
         config = Path(folder, "haproxy.cfg")
-        config.write_text(_CONFIG.format(port=port, statistics=port + 1, path=HEALTH_PATH) + servers)
+        config.write_text(_CONFIG.format(port=port, statistics=port + 1, path=HEALTH_PATH, options=options) + servers)
         process = subprocess.Popen(["haproxy", "-db", "-f", config], env={"PATH": PATH})
         try:
             wait_for("the balancer listens", lambda: accepts("127.0.0.1", port + 1))

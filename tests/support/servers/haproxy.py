@@ -54,7 +54,7 @@ def certificate(*hosts: str, key: Any = None) -> RouteCertificate:
 class Backend:
     """An HTTP server that reports its name and the request. `/ws` echoes.
 
-    `/hold` waits for `release` before its response, and `/stream` in the middle of it.
+    `/hold` waits for `release` before its response, and `/stream` in the middle of it. `size` is the length of a body.
     """
 
     name: str
@@ -80,6 +80,8 @@ class Backend:
             await self.release.wait()
             await stream.write(b"data: last\n\n")
             return stream
+        if size := request.query.get("size"):
+            return web.Response(text="x" * int(size), status=self.status, content_type=request.query["type"])
         if location := request.headers.get("X-Redirect"):
             return web.Response(status=302, headers={"Location": location})
         if request.path == "/hold" or self.hangs:

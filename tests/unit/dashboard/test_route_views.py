@@ -49,3 +49,10 @@ def test_routes_are_neither_read_nor_shown_after_the_last_one_is_removed():
     found.services["id-web"]["Spec"]["Labels"] = {}
     assert reads_for(read_page("/routes"), found) == []
     assert view(found, "/routes")["parts"][0]["kind"] == "empty"
+
+
+def test_options_have_a_column_only_if_a_route_has_some():
+    found = routed()
+    assert "Options" not in rows(view(found, "/routes"), "Routes")["shop.test"]
+    found.responses["/pyswarm/routes"] = [FINE | OWNER | {"Strip": True, "Page": "sorry"}]
+    assert rows(view(found, "/routes"), "Routes")["shop.test"]["Options"] == "strip,page"

@@ -90,6 +90,7 @@ def _show(view: View, service: Service, route: Route, findings: list[Finding], s
         "ServiceName": service.spec.name,
         "Stack": service.spec.labels.get(STACK, ""),
         **omit_zero(Certificate=served, Password=route.password, Check=route.check),
+        **omit_zero(Strip=route.strip, Headers=list(route.headers), Compress=route.compress, Page=route.page),
         "Answers": answers(findings),
         **show_findings(findings),
         "Servers": servers,

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from core.clock import SECOND
+from core.errors import FailedPrecondition
 from core.model import Certificate, Cluster, Node, PortError, Router, RouterSpec, Service, Task, TaskState, TaskStatus
 from core.model.requests import Regression
 from core.model.router_messages import RouteError
@@ -13,6 +14,8 @@ from core.settings.routes import route_labels
 from manager.diagnosis import Code, Finding, RouteCheck, Severity
 from manager.diagnosis.containers import with_facts
 from manager.diagnosis.route_check import answers, url_of
+from manager.routing.route_checks import SpecChange, check_routes
+from manager.routing.router_commands import update_router
 from proto.streams_pb2 import ContainerFacts, ListeningSocket
 from tests.support.memory.route_world import DAY, SHOP, RouteWorld
 
@@ -283,3 +286,18 @@ async def test_hanging_route_and_outlier_are_named(world: RouteWorld) -> None:
     problems = {item.code: item for item in check.of_service(world.store.service("web")) if item.is_problem}
     assert problems[Code.OUTLIER].task == task
     assert problems[Code.FAILING_REQUESTS].message == "30 of 31 recent requests to https://shop.test/ got no response"
+
+
+async def test_router_of_version_0_5_prevents_strip_and_the_proxy_protocol_or_is_named(world: RouteWorld) -> None:
+    for node in list(world.store.nodes()):
+        await world.edit(Node, node.id, description=replace(node.description, level=7))
+    settings, version = RouterSpec(proxy_protocol_from=("10.0.0.2",)), world.store.get(Router, "router").meta.version
+    with pytest.raises(FailedPrecondition, match="w1 would refuse the PROXY protocol"):
+        await world.change(lambda tx: update_router(tx, version, settings, False, ""))
+    await world.edit_web(labels=route_labels([replace(SHOP, path="/api", strip=True)]))
+    with pytest.raises(FailedPrecondition, match="w1 would ignore a route's `strip`"):
+        check_routes(world.store, [SpecChange(world.store.service("web").spec)], 0)
+    await world.edit(Router, "router", spec=settings)
+    errors = " ".join(finding.message for finding in found(world) if finding.severity is ERROR)
+    assert "which ignores strip" in errors
+    assert "which refuses the PROXY protocol" in errors

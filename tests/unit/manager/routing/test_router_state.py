@@ -10,6 +10,8 @@ from core.codec import decode
 from core.errors import FailedPrecondition
 from core.model import (
     Certificate,
+    Config,
+    ConfigSpec,
     ContainerStatus,
     NodeState,
     PortConfig,
@@ -413,3 +415,21 @@ def test_routers_learn_from_the_label_that_streams_end() -> None:
     spec = replace(WEB.spec, labels={**WEB.spec.labels, END_STREAMS: "true"})
     world.put(updated(WEB, replace(WEB, spec=spec)))
     assert world.state().services[0].ends_streams
+
+
+@pytest.mark.parametrize(("image", "at_once"), [("two", False), (WEB.spec.task.container.image, True)])
+def test_strip_that_changes_with_the_tasks_waits_for_the_first_new_one(image: str, at_once: bool) -> None:
+    old = routed_service(API)
+    new = updated(old, routed_service(replace(API, strip=True), image=image))
+    world = World(old, server_task(old, 1))
+    world.put(new)
+    assert world.state().services[0].routes[0].strip == at_once
+    world.put(server_task(new, 2))
+    assert world.state().services[0].routes[0].strip
+
+
+def test_routers_get_the_page_of_a_route_when_its_config_changes() -> None:
+    world = World(routed_service(replace(SHOP, page="Sorry")))
+    assert world.state().services[0].pages == {}
+    world.put(Config("c1", spec=ConfigSpec(name="sorry", data="Später\r\n".encode("utf-16"))))
+    assert world.state().services[0].pages == {"Sorry": "Später\n"}

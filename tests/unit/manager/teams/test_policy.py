@@ -170,6 +170,7 @@ REFUSED = [
     ({"configs": (ConfigReference("id", "settings", FILE),)}, "config settings"),
     ({"depends_on": (ServiceDependency("blog_db"),)}, "service blog_db"),
     (route(password="blog_users"), "--allow secret:blog_users"),
+    (route(page="blog_page"), "config blog_page"),
     ({"labels": {"pyswarm.one-off": "blog_db"}}, "service blog_db"),
     ({"labels": {"pyswarm.one-off-stack": "blog"}}, "stack blog"),
     (route(host="blog.test"), "--domains 'blog.test'"),

@@ -9,11 +9,12 @@ import pytest
 
 from core.model.routes import Route
 from core.settings.proxy_protocol import DRAINED
-from core.settings.routes import HEALTH_PATH
+from core.settings.routes import HEALTH_PATH, LOCAL_HEALTH_PATH
 from ingress.relay.proxy_protocol import proxy_header
 from tests.support.ports import free_port
 from tests.support.servers.haproxy import HAProxy, RouterNode, certificate, haproxy, node, service
 from worker.router import proxy
+from worker.router.layout import PEERS
 
 __all__ = ["haproxy", "node"]
 pytestmark = pytest.mark.programs("haproxy", "curl")
@@ -69,6 +70,8 @@ async def test_check_fails_while_no_peer_responds_also_without_a_daemon(node: Ro
 async def test_check_passes_once_the_cluster_has_given_up_the_peers(node: RouterNode, haproxy: HAProxy) -> None:
     node.proxy.set_peers((f"127.0.0.1:{free_port()}",))
     await wait_for_health(haproxy, 503)
+    assert (await haproxy.curl(f"http://a.test{LOCAL_HEALTH_PATH}")).status == 200
+    assert (await haproxy.curl("http://a.test/", f"-HHost: {PEERS}")).status in (400, 404)
     node.proxy.set_peers(())
     await wait_for_health(haproxy, 200)
 

@@ -17,6 +17,7 @@ from manager.orchestrator import (
     ReplicatedOrchestrator,
     Starter,
     StartOrder,
+    StopOrder,
     UpdateSupervisor,
     VersionReaper,
 )
@@ -54,6 +55,7 @@ def new_controllers(
         RouterKeeper(ids),
         Autoscaler(readings or Readings(), traffic, is_suspect),
         TrialSupervisor(ids, traffic),
+        StopOrder(),
         ReplicatedOrchestrator(ids),
         Mover(ids),
         GlobalOrchestrator(ids),

@@ -1061,6 +1061,35 @@ class SetMaintenanceRequest(_message.Message):
 Global___SetMaintenanceRequest: _TypeAlias = SetMaintenanceRequest  # noqa: Y015
 
 @_typing.final
+class SetStoppedRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STACK_FIELD_NUMBER: _builtins.int
+    NAMES_FIELD_NUMBER: _builtins.int
+    IS_STOPPED_FIELD_NUMBER: _builtins.int
+    BY_FIELD_NUMBER: _builtins.int
+    stack: _builtins.str
+    is_stopped: _builtins.bool
+    by: _builtins.str
+    @_builtins.property
+    def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        stack: _builtins.str = ...,
+        names: _abc.Iterable[_builtins.str] | None = ...,
+        is_stopped: _builtins.bool = ...,
+        by: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "is_stopped", b"is_stopped", "names", b"names", "stack", b"stack"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SetStoppedRequest: _TypeAlias = SetStoppedRequest  # noqa: Y015
+
+@_typing.final
 class CancelReleaseRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -216,6 +216,11 @@ class ControlStub(object):
                 request_serializer=proto_dot_control__pb2.SetMaintenanceRequest.SerializeToString,
                 response_deserializer=proto_dot_control__pb2.Empty.FromString,
                 _registered_method=True)
+        self.SetStopped = channel.unary_unary(
+                '/pyswarm.v1.Control/SetStopped',
+                request_serializer=proto_dot_control__pb2.SetStoppedRequest.SerializeToString,
+                response_deserializer=proto_dot_control__pb2.Empty.FromString,
+                _registered_method=True)
         self.CancelRelease = channel.unary_unary(
                 '/pyswarm.v1.Control/CancelRelease',
                 request_serializer=proto_dot_control__pb2.CancelReleaseRequest.SerializeToString,
@@ -453,6 +458,12 @@ class ControlServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def SetStopped(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def CancelRelease(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -653,6 +664,11 @@ def add_ControlServicer_to_server(servicer, server):
             'SetMaintenance': grpc.unary_unary_rpc_method_handler(
                     servicer.SetMaintenance,
                     request_deserializer=proto_dot_control__pb2.SetMaintenanceRequest.FromString,
+                    response_serializer=proto_dot_control__pb2.Empty.SerializeToString,
+            ),
+            'SetStopped': grpc.unary_unary_rpc_method_handler(
+                    servicer.SetStopped,
+                    request_deserializer=proto_dot_control__pb2.SetStoppedRequest.FromString,
                     response_serializer=proto_dot_control__pb2.Empty.SerializeToString,
             ),
             'CancelRelease': grpc.unary_unary_rpc_method_handler(
@@ -1642,6 +1658,33 @@ class Control(object):
             target,
             '/pyswarm.v1.Control/SetMaintenance',
             proto_dot_control__pb2.SetMaintenanceRequest.SerializeToString,
+            proto_dot_control__pb2.Empty.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SetStopped(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/pyswarm.v1.Control/SetStopped',
+            proto_dot_control__pb2.SetStoppedRequest.SerializeToString,
             proto_dot_control__pb2.Empty.FromString,
             options,
             channel_credentials,

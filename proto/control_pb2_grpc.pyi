@@ -73,6 +73,7 @@ class ControlStub:
     SubmitRelease: _grpc.UnaryUnaryMultiCallable[_control_pb2.SubmitReleaseRequest, _model_pb2.ReleaseResult]
     ChangeEnvironment: _grpc.UnaryUnaryMultiCallable[_control_pb2.ChangeEnvironmentRequest, _control_pb2.Empty]
     SetMaintenance: _grpc.UnaryUnaryMultiCallable[_control_pb2.SetMaintenanceRequest, _control_pb2.Empty]
+    SetStopped: _grpc.UnaryUnaryMultiCallable[_control_pb2.SetStoppedRequest, _control_pb2.Empty]
     CancelRelease: _grpc.UnaryUnaryMultiCallable[_control_pb2.CancelReleaseRequest, _model_pb2.Release]
     InviteNode: _grpc.UnaryUnaryMultiCallable[_control_pb2.InviteNodeRequest, _control_pb2.Empty]
     """Sends an invitation to a node over its session."""
@@ -118,6 +119,7 @@ class ControlAsyncStub(ControlStub):
     SubmitRelease: _aio.UnaryUnaryMultiCallable[_control_pb2.SubmitReleaseRequest, _model_pb2.ReleaseResult]  # type: ignore[assignment]
     ChangeEnvironment: _aio.UnaryUnaryMultiCallable[_control_pb2.ChangeEnvironmentRequest, _control_pb2.Empty]  # type: ignore[assignment]
     SetMaintenance: _aio.UnaryUnaryMultiCallable[_control_pb2.SetMaintenanceRequest, _control_pb2.Empty]  # type: ignore[assignment]
+    SetStopped: _aio.UnaryUnaryMultiCallable[_control_pb2.SetStoppedRequest, _control_pb2.Empty]  # type: ignore[assignment]
     CancelRelease: _aio.UnaryUnaryMultiCallable[_control_pb2.CancelReleaseRequest, _model_pb2.Release]  # type: ignore[assignment]
     InviteNode: _aio.UnaryUnaryMultiCallable[_control_pb2.InviteNodeRequest, _control_pb2.Empty]  # type: ignore[assignment]
     """Sends an invitation to a node over its session."""
@@ -374,6 +376,13 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
     def SetMaintenance(
         self,
         request: _control_pb2.SetMaintenanceRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
+
+    @_abc_1.abstractmethod
+    def SetStopped(
+        self,
+        request: _control_pb2.SetStoppedRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
 

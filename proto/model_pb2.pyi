@@ -2670,6 +2670,8 @@ class Service(_message.Message):
     RELEASE_FIELD_NUMBER: _builtins.int
     HALTED_FIELD_NUMBER: _builtins.int
     IS_PASSIVE_FIELD_NUMBER: _builtins.int
+    IS_STOPPED_FIELD_NUMBER: _builtins.int
+    HAS_RUN_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     spec_version: _builtins.int
     error: _builtins.str
@@ -2677,6 +2679,8 @@ class Service(_message.Message):
     changed_by: _builtins.str
     halted: _builtins.bool
     is_passive: _builtins.bool
+    is_stopped: _builtins.bool
+    has_run: _builtins.bool
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -2720,10 +2724,12 @@ class Service(_message.Message):
         release: Global___ReleaseMark | None = ...,
         halted: _builtins.bool = ...,
         is_passive: _builtins.bool = ...,
+        is_stopped: _builtins.bool = ...,
+        has_run: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["autoscale", b"autoscale", "cron", b"cron", "endpoint", b"endpoint", "job_status", b"job_status", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance", b"rebalance", "release", b"release", "spec", b"spec", "trial", b"trial", "update_status", b"update_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["autoscale", b"autoscale", "changed_by", b"changed_by", "cron", b"cron", "endpoint", b"endpoint", "error", b"error", "halted", b"halted", "id", b"id", "is_passive", b"is_passive", "job_status", b"job_status", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance", b"rebalance", "release", b"release", "spec", b"spec", "spec_version", b"spec_version", "trial", b"trial", "update_status", b"update_status", "wait_reason", b"wait_reason"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["autoscale", b"autoscale", "changed_by", b"changed_by", "cron", b"cron", "endpoint", b"endpoint", "error", b"error", "halted", b"halted", "has_run", b"has_run", "id", b"id", "is_passive", b"is_passive", "is_stopped", b"is_stopped", "job_status", b"job_status", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance", b"rebalance", "release", b"release", "spec", b"spec", "spec_version", b"spec_version", "trial", b"trial", "update_status", b"update_status", "wait_reason", b"wait_reason"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -6240,6 +6246,7 @@ class ReleasedService(_message.Message):
     CONFLICT_FIELD_NUMBER: _builtins.int
     PLAN_FIELD_NUMBER: _builtins.int
     VOLUMES_FIELD_NUMBER: _builtins.int
+    WAS_STOPPED_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     action: _builtins.str
     is_one_shot: _builtins.bool
@@ -6248,6 +6255,7 @@ class ReleasedService(_message.Message):
     had_completed: _builtins.bool
     is_removed_last: _builtins.bool
     conflict: _builtins.str
+    was_stopped: _builtins.bool
     @_builtins.property
     def after(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -6271,10 +6279,11 @@ class ReleasedService(_message.Message):
         conflict: _builtins.str = ...,
         plan: Global___UpdatePlan | None = ...,
         volumes: _abc.Iterable[_builtins.str] | None = ...,
+        was_stopped: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_replicas", b"_replicas", "plan", b"plan", "replicas", b"replicas"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_replicas", b"_replicas", "action", b"action", "after", b"after", "awaits", b"awaits", "conflict", b"conflict", "had_completed", b"had_completed", "is_one_shot", b"is_one_shot", "is_removed_last", b"is_removed_last", "name", b"name", "plan", b"plan", "replicas", b"replicas", "spared", b"spared", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_replicas", b"_replicas", "action", b"action", "after", b"after", "awaits", b"awaits", "conflict", b"conflict", "had_completed", b"had_completed", "is_one_shot", b"is_one_shot", "is_removed_last", b"is_removed_last", "name", b"name", "plan", b"plan", "replicas", b"replicas", "spared", b"spared", "volumes", b"volumes", "was_stopped", b"was_stopped"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__replicas: _TypeAlias = _typing.Literal["replicas"]  # noqa: Y015
     _WhichOneofArgType__replicas: _TypeAlias = _typing.Literal["_replicas", b"_replicas"]  # noqa: Y015

@@ -12,6 +12,8 @@ class CronResult(IntEnum):
     TIMED_OUT = 3
     REPLACED = 4
     """Stopped for the next run, by the overlap policy `replace` or by `service update --force`."""
+    STOPPED = 5
+    """Ended by `pyswarm stop`."""
 
 
 @dataclass(frozen=True, slots=True)

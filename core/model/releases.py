@@ -111,6 +111,8 @@ class ReleasedService:
     """None for a removal, under the policy `swarm`, and in records from before feature level 8."""
     volumes: tuple[str, ...] = ()
     """The volumes and paths with data on which a new image had started when the revert began. Empty under `swarm`."""
+    was_stopped: bool = False
+    """Whether a deployment has found the service stopped. It starts the service, and its revert stops it again."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -50,9 +50,9 @@ class Service:
     error: str = ""
     """Why the allocator cannot assign ports or virtual IPs."""
     wait_reason: str = ""
-    """Why the tasks of a new service wait for another service. Always empty once the tasks may start."""
+    """Why the tasks of a new or started service wait for another service. Empty once the tasks may start."""
     changed_by: str = ""
-    """Who has set `spec` or removed the service: a user, such as `root on m1 with docker`, or `the cluster`.
+    """Who has changed, stopped, started or removed the service, such as `root on m1 with docker`, or `the cluster`.
 
     Empty if unknown.
     """
@@ -68,3 +68,7 @@ class Service:
     """Whether this one-shot service gets no further task until its next update, because its release has failed."""
     is_passive: bool = False
     """Whether routes and published ports that another service of the stack has too lead to that service."""
+    is_stopped: bool = False
+    """Whether the service and its sidecars get no tasks until a user starts or deploys it. Never set on a sidecar."""
+    has_run: bool = False
+    """Set by a stop after the service's first wait for its dependencies has ended. Later waits skip migrations."""

@@ -15,6 +15,7 @@ class StopReason(StrEnum):
     REPLACED = "replaced"
     NOT_NEEDED = "not-needed"
     SCALED_DOWN = "scaled-down"
+    SERVICE_STOPPED = "service-stopped"
     REBALANCE = "rebalance"
     DRAIN = "drain"
     CONSTRAINT = "constraint"
@@ -44,6 +45,7 @@ _TEXTS: dict[str, str] = {
     StopReason.REPLACED: "its replacement has taken over",
     StopReason.NOT_NEEDED: "the task that it was to replace stays",
     StopReason.SCALED_DOWN: "fewer tasks are wanted",
+    StopReason.SERVICE_STOPPED: "its service was stopped",
     StopReason.REBALANCE: "moved by the rebalance",
     StopReason.DRAIN: "the node is drained",
     StopReason.CONSTRAINT: "the node no longer meets its constraints",

@@ -242,6 +242,10 @@ class LeaderApi(Protocol):
         """
         ...
 
+    async def set_stopped(self, stack: str, names: list[str], is_stopped: bool, by: str) -> None:
+        """Stop or start the named services of the stack, or all. Raises FailedPrecondition during a release."""
+        ...
+
     async def cancel_release(self, stack: str, by: str = "") -> Release:
         """Revert the stack's active release. Raises FailedPrecondition if there is none."""
         ...

@@ -67,6 +67,7 @@ class LeaderCalls:
     prune_images = LeaderCall(Api.prune_images, WRITE, pb.PruneImagesRequest, pb.ImageList)
     update_router = LeaderCall(Api.update_router, WRITE, pb.UpdateRouterRequest, pb.Empty)
     submit_release = LeaderCall(Api.submit_release, REPEATABLE, pb.SubmitReleaseRequest, model.ReleaseResult)
+    set_stopped = LeaderCall(Api.set_stopped, REPEATABLE, pb.SetStoppedRequest, pb.Empty)
     cancel_release = LeaderCall(Api.cancel_release, WRITE, pb.CancelReleaseRequest, model.Release)
     change_environment = LeaderCall(Api.change_environment, WRITE, pb.ChangeEnvironmentRequest, pb.Empty)
     set_maintenance = LeaderCall(Api.set_maintenance, REPEATABLE, pb.SetMaintenanceRequest, pb.Empty)

@@ -306,6 +306,10 @@ class TeamControl(AdminCalls):
         own_id = hashlib.sha256(self._user_id.encode() + request_id).digest()  # a client chooses `request_id`
         return await self._control.submit_release(request, own_id, dry_run)
 
+    async def set_stopped(self, stack: str, names: list[str], is_stopped: bool, by: str) -> None:
+        self.require_stack(stack)
+        await self._control.set_stopped(stack, names, is_stopped, by)
+
     async def cancel_release(self, stack: str, by: str = "") -> Release:
         self.require_stack(stack)
         return await self._control.cancel_release(stack, by)

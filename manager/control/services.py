@@ -17,6 +17,7 @@ from core.model import (
     UpdateOrder,
     UpdateStatus,
 )
+from core.settings.labels import STACK
 from core.settings.routes import is_router
 from core.settings.service import with_kept_replicas
 from core.settings.stops import StopReason
@@ -32,6 +33,7 @@ from manager.orchestrator.update_status import HALTED, is_unfinished, state_of
 from manager.queries.handover import may_share_ports
 from manager.queries.lookup import find_service
 from manager.queries.sidecars import changes_group, is_sidecar
+from manager.queries.stopped import start_command
 from manager.queries.update_order import starts_first
 from manager.routing.ports import own_ports, ports_of
 from manager.routing.route_checks import SpecChange, check_routes, with_route_ports
@@ -182,6 +184,8 @@ def rebalance_service(tx: Transaction, ref: str, max_unavailable: int, order: Up
         raise InvalidArgument(f"cannot rebalance {service.spec.name}: it is not a replicated service")
     if is_sidecar(service):
         raise InvalidArgument(f"cannot rebalance {service.spec.name}: it is a sidecar, so rebalance its main service")
+    if service.is_stopped:
+        raise FailedPrecondition(f"service {service.spec.name} is stopped: first run `{start_command(service)}`")
     if is_unfinished(service):
         paused = ", and the update is paused" if state_of(service) in HALTED else ""
         raise FailedPrecondition(f"service {service.spec.name} is being updated{paused}: rebalance it after the update")
@@ -230,6 +234,8 @@ def _at_version(tx: Transaction, service_id: str, version: int) -> Service:
 def _check_identity(service: Service, spec: ServiceSpec) -> None:
     if spec.name != service.spec.name:
         raise InvalidArgument("renaming services is not supported: create a new service, then remove this one")
+    if service.is_stopped and spec.labels.get(STACK) != service.spec.labels.get(STACK):
+        raise InvalidArgument(f"a stopped service cannot leave its stack: first run `{start_command(service)}`")
     if spec.mode is not service.spec.mode:
         raise InvalidArgument("service mode change is not allowed: create a new service, then remove this one")
 
@@ -240,7 +246,7 @@ def _for_group_of(tx: Transaction, service: Service, spec: ServiceSpec) -> Servi
         return service
     for task in list(tx.tasks_of_service(service.id)):
         stop(tx, task, StopReason.REGROUPED, removes=True)
-    return replace(service, rebalance=None)
+    return replace(service, rebalance=None, is_stopped=False)
 
 
 def with_spec(service: Service, spec: ServiceSpec, status: UpdateStatus | None, by: str) -> Service:

@@ -32,6 +32,8 @@ def _count_sidecar(view: View, service: Service) -> TaskCounts:
 
 def _count_own(view: View, service: Service) -> TaskCounts:
     tasks = view.tasks_of_service(service.id)
+    if service.is_stopped:
+        return TaskCounts(_running(view, list(filter(is_wanted, tasks))), 0)
     if service.spec.mode.is_job:
         return _count_job(view, service, [task for task in tasks if task.job_iteration == iteration_of(service)])
     wanted = [task for task in tasks if is_wanted(task)]

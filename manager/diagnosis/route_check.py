@@ -31,6 +31,7 @@ from manager.queries.finding import (
     subject_of,
 )
 from manager.queries.nodes import hostname_of
+from manager.queries.stopped import is_stopped
 from manager.queries.tasks import is_dirty, is_live, replicas_of
 from manager.queries.teams import team_of
 from manager.routing.certificates.choice import certificate_for
@@ -279,6 +280,8 @@ def _not_in_effect(service: Service) -> Finding:
 
 def _without_servers(view: View, service: Service, now: int) -> Finding:
     name = service.spec.name
+    if is_stopped(view, service):
+        return Finding(Code.NO_SERVERS, Severity.NOTE, f"{name} is stopped, so its routes respond with the status 503")
     message = f"{name} has no healthy task, so its routes respond with the status 503"
     if service.spec.mode is ServiceMode.REPLICATED and not replicas_of(service):
         return Finding(Code.NO_SERVERS, Severity.NOTE, message)

@@ -26,6 +26,7 @@ from manager.queries.finding import ROLLBACK_WARNING, Code, Finding, Remedy, Sev
 from manager.queries.handover import active_rivals_of, common_addresses
 from manager.queries.releases import active_release, has_mark
 from manager.queries.sidecars import is_sidecar
+from manager.queries.stopped import is_stopped, start_command
 from manager.queries.tasks import counts_as_running, host_of, is_dirty, is_live, replicas_of, service_for, without_trial
 from manager.queries.waits import lost_migration, unknown_end
 from manager.state.store import View
@@ -42,6 +43,8 @@ _OF_ROUTER = f"read `pyswarm service logs {ROUTER_NAME}`; `pyswarm router update
 
 def of_service(view: View, service: Service, now: int) -> list[Finding]:
     """Return the findings about the service, the most severe first."""
+    if is_stopped(view, service):
+        return about(subject_of(service), [_stopped(service)])
     live = [task for task in view.tasks_of_service(service.id) if is_live(task)]
     if not live and (stopped := _stopped_by_migration(service)):
         return about(subject_of(service), [stopped])
@@ -136,6 +139,11 @@ def _halted(view: View, service: Service) -> Iterator[Finding]:
         message = f"{service.spec.name} has not completed, and gets no further task because {release} has ended"
         advice = "it keeps that release's spec; check whether it has left half of its work. The next deployment runs it"
         yield Finding(Code.NOT_RESTARTED, Severity.WARNING, message, advice)
+
+
+def _stopped(service: Service) -> Finding:
+    message = f"{service.spec.name} is stopped"
+    return Finding(Code.STOPPED, Severity.NOTE, message, "to start it", command=start_command(service))
 
 
 def _stopped_by_migration(service: Service) -> Finding | None:

@@ -20,6 +20,7 @@ from manager.queries.finding import ADVISORIES, Finding
 from manager.queries.members import quorum_of
 from manager.queries.nodes import must_leave
 from manager.queries.sidecars import main_of
+from manager.queries.stopped import is_stopped
 from manager.queries.tasks import (
     ended_by_itself,
     in_order,
@@ -33,7 +34,7 @@ from manager.queries.tasks import (
     replicas_of,
 )
 from manager.queries.update_order import goes_on_without
-from manager.queries.waits import runs_to_its_end
+from manager.queries.waits import may_still_run, runs_to_its_end
 from manager.state.store import View
 from manager.trials.canary import awaited
 
@@ -65,6 +66,10 @@ class Phase(StrEnum):
     """A rollback replaces the tasks."""
     ROLLBACK_PAUSED = "rollback-paused"
     """A rollback has failed and is paused."""
+    STOPPING = "stopping"
+    """`pyswarm stop` has stopped the service, but some of its tasks have not ended yet."""
+    STOPPED = "stopped"
+    """The service gets no tasks until `pyswarm start` or a deployment."""
 
 
 _OF_UPDATES = {
@@ -118,6 +123,10 @@ class ServiceStatus:
 
 
 def status_of(view: View, service: Service, now: int) -> ServiceStatus:
+    if is_stopped(view, service):
+        has_tasks = any(is_live(task) or may_still_run(view, task) for task in view.tasks_of_service(service.id))
+        phase = Phase.STOPPING if has_tasks else Phase.STOPPED
+        return ServiceStatus(phase, count_tasks(view, service), 0, 0, (), of_service(view, service, now))
     slots = _slots(view, in_run_of_main(view, service), now)
     done, total = sum(slot.is_done for slot in slots), _total(main_of(view, service) or service, slots)
     if done < total and quorum_of(service):

@@ -46,6 +46,7 @@ class Proposal:
     specs: Mapping[str, ServiceSpec] = field(default_factory=dict)
     """The valid specs of the services that are created or updated."""
     removed: Sequence[str] = ()
+    stopped: Sequence[str] = ()
     restarted: Sequence[str] = ()
     overlapping: Sequence[str] | None = None
     """Those of `restarted` whose new tasks start first by the release's plan; None without a plan."""

@@ -47,7 +47,7 @@ def left_on_node(view: View, proposal: Proposal) -> Iterator[Hazard]:
 def deleted(view: View, proposal: Proposal) -> Iterator[Hazard]:
     """Yield a hazard for each volume of an image that is deleted with a task, as in Swarm."""
     stopped = [name for name, spec in proposal.specs.items() if spec.replicas == 0]
-    for service in services_named(view, [*proposal.removed, *stopped]):
+    for service in services_named(view, [*proposal.removed, *proposal.stopped, *stopped]):
         yield from _deleted_with(view, service, proposal.specs.get(service.spec.name, service.spec))
     for service, spec in _replaced(view, proposal):
         yield from _deleted_with(view, service, spec)

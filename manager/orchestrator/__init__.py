@@ -13,6 +13,7 @@ from manager.orchestrator.rebalance import Rebalancer
 from manager.orchestrator.replicated import ReplicatedOrchestrator
 from manager.orchestrator.start_order import StartOrder
 from manager.orchestrator.starter import Starter
+from manager.orchestrator.stop_order import StopOrder
 from manager.orchestrator.update import UpdateSupervisor
 from manager.orchestrator.versions import VersionReaper
 
@@ -26,6 +27,7 @@ __all__ = [
     "ReplicatedOrchestrator",
     "StartOrder",
     "Starter",
+    "StopOrder",
     "UpdateSupervisor",
     "VersionReaper",
 ]

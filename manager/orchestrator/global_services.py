@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from core.ids import IdSource
 from core.model import HostPath, Node, Service, ServiceMode, Task, TaskState, Team
 from core.settings.stops import StopReason
-from manager.orchestrator.restart import may_replace, restart
+from manager.orchestrator.restart import gets_tasks, may_replace, restart
 from manager.queries.nodes import node_changed
 from manager.queries.paths import admits_all, changed_paths, is_checked, users_of, uses_of
 from manager.queries.sidecars import is_sidecar, main_of
@@ -141,7 +141,7 @@ class GlobalOrchestrator:
         elif not any(is_dirty(tx, task, service) for task in live):
             for task in live[1:]:
                 stop(tx, task, StopReason.NOT_NEEDED)
-            if not wanted and not service.halted and may_have(tx, node, service):
+            if not wanted and gets_tasks(service) and may_have(tx, node, service):
                 self._fill(tx, service, node_id, tasks, now)
 
     def _why_unsuitable(self, tx: Transaction, service: Service, node: Node, live: Sequence[Task]) -> StopReason | None:

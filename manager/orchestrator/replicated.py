@@ -17,7 +17,9 @@ from manager.queries.clients import is_switching
 from manager.queries.conditions import Condition, condition_of
 from manager.queries.nodes import must_leave, node_changed
 from manager.queries.sidecars import is_sidecar, members_of
+from manager.queries.stopped import ended_with_service
 from manager.queries.tasks import (
+    in_order,
     is_dead,
     is_live,
     is_wanted,
@@ -136,7 +138,7 @@ class ReplicatedOrchestrator:
         """Plan which slots to create or remove. Return the number of existing slots."""
         self._plans.pop(service_id, None)
         service = tx.service(service_id)
-        if service is None or not _is_replicated(service):
+        if service is None or not _is_replicated(service) or service.is_stopped:
             return 0
         slots = {int(slot): tasks for slot, tasks in tx.slots(service_id).items()}
         # Check ended tasks again, because the restart delay of the previous spec may no longer apply.
@@ -149,12 +151,8 @@ class ReplicatedOrchestrator:
         replicas = replicas_of(service)
         if is_ordered(service.spec) or any(has_slot_volumes(tx, member) for member in members_of(tx, service)):
             self._plans[service_id] = _keep_lowest(replicas, filled, slots)
-        elif len(filled) > replicas:
-            surplus = islice(removal_order(tx, service, filled, slots), len(filled) - replicas)
-            self._plans[service_id] = _Plan(surplus=deque(surplus))
-        elif len(filled) < replicas:
-            free = (slot for slot in count(1) if slot not in filled)
-            self._plans[service_id] = _Plan(missing=deque(islice(free, replicas - len(filled))))
+        else:
+            self._plans[service_id] = _keep_present(tx, service, filled, slots)
         return len(slots)
 
     def _execute_plan(self, tx: Transaction, limit: int, now: int) -> None:
@@ -186,6 +184,19 @@ class ReplicatedOrchestrator:
 def _old(tasks: Sequence[Task]) -> list[Task]:
     """Return the tasks that are not on trial. Only they fill slots during a trial."""
     return [task for task in tasks if not task.is_on_trial]
+
+
+def _keep_present(view: View, service: Service, filled: set[int], slots: dict[int, Sequence[Task]]) -> _Plan:
+    """Return the plan for a service whose slots are alike. After a stop, it gets the same slots again."""
+    empty = (slot for slot, tasks in slots.items() if tasks and slot not in filled)
+    stopped = {slot for slot in empty if ended_with_service(in_order(slots[slot])[-1])}
+    present = filled | stopped
+    lacking = replicas_of(service) - len(present)
+    if lacking < 0:
+        surplus = deque(islice(removal_order(view, service, present, slots), -lacking))
+        return _Plan(missing=deque(sorted(stopped.difference(surplus))), surplus=surplus)
+    free = (slot for slot in count(1) if slot not in present)
+    return _Plan(missing=deque([*sorted(stopped), *islice(free, lacking)]))
 
 
 def _keep_lowest(replicas: int, filled: set[int], slots: dict[int, Sequence[Task]]) -> _Plan:

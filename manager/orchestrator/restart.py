@@ -13,7 +13,9 @@ from core.model import NodeState, RestartCondition, RestartPolicy, Service, Task
 from core.settings.defaults import RESTART_DELAY, grace_period
 from core.settings.stops import StopReason
 from manager.orchestrator.retries import backoff_end, is_excused
+from manager.queries.clients import drain_timeout_of
 from manager.queries.nodes import is_lost
+from manager.queries.stopped import ended_with_service
 from manager.queries.tasks import (
     ended_by_itself,
     holds_slot,
@@ -61,7 +63,7 @@ def may_replace(view: View, service: Service, task: Task, now: int) -> bool:
 
     The maximum number of restarts applies to each slot and spec version.
     """
-    if task.is_excused:
+    if task.is_excused or ended_with_service(task):
         return True
     policy = policy_of(service)
     if policy.condition is RestartCondition.NONE:
@@ -110,7 +112,7 @@ def replace_task(
     if _is_unfinished_migration(tx, service, task) and (stored := tx.service(service.id)) is not None:
         service = tx.change(stored, halted=True)
     service = service_for(service, task)
-    allowed = not service.halted and (is_dirty(tx, task, service) or may_replace(tx, service, task, now))
+    allowed = gets_tasks(service) and (is_dirty(tx, task, service) or may_replace(tx, service, task, now))
     if allowed and not any(map(holds_slot, neighbours(tx, task))):
         tx.create(successor(service, task, ids, now))
     return None
@@ -124,8 +126,12 @@ def _is_unfinished_migration(view: View, service: Service, task: Task) -> bool:
     return runs_to_its_end(view, task) and is_migration(view, service)
 
 
+def gets_tasks(service: Service) -> bool:
+    return not (service.halted or service.is_stopped)
+
+
 def is_filled(view: View, service: Service, tasks: Sequence[Task], now: int) -> bool:
-    if service.halted or any(is_wanted(task) for task in tasks):
+    if not gets_tasks(service) or any(is_wanted(task) for task in tasks):
         return True
     last = newest(task for task in tasks if task.desired_state < TaskState.REMOVE)
     return last is not None and not is_dirty(view, last, service) and not may_replace(view, service, last, now)
@@ -181,3 +187,17 @@ def stop_limit(task: Task) -> int:
     container = task.spec.container
     periods = 2 if container.run_options and container.run_options.pre_stop else 1
     return grace_period(container) * periods + STOP_MARGIN
+
+
+def stop_deadline(view: View, task: Task) -> int:
+    """Return when (ns) a stopped task has had all the time for its open requests and its stop."""
+    return task.meta.updated_at + drain_timeout_of(view, task) + stop_limit(task)
+
+
+def is_stopping(view: View, task: Task, now: int) -> bool:
+    """Return whether the task may still run. Give up on a task that has had all the time for its stop."""
+    if not may_still_run(view, task):
+        return False
+    if task.meta.version == PENDING or is_wanted(task):
+        return True
+    return now < stop_deadline(view, task)

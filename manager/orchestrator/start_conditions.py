@@ -1,6 +1,7 @@
 """Decides whether a new service has to wait for the services in its `depends_on`."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 
 from core.model import (
     DependencyCondition,
@@ -13,6 +14,7 @@ from core.model import (
 )
 from core.settings.service import settings_of
 from manager.queries.conditions import RUNS, Condition, condition_of
+from manager.queries.stopped import is_stopped, start_command
 from manager.queries.tasks import (
     ended_by_itself,
     is_dirty,
@@ -34,15 +36,16 @@ _DISABLED = ("NONE",)
 """The `test` of a disabled health check."""
 
 
-def wait_reason(view: View, spec: ServiceSpec) -> str:
+def wait_reason(view: View, spec: ServiceSpec, has_run: bool = False) -> str:
     """Return why a new service has to wait, such as `waits for service db to be healthy`; empty if it need not wait.
 
     A dependency can have an obstacle that only a user can remove. For a required dependency, the reason includes the
-    obstacle. An optional dependency with an obstacle is ignored.
+    obstacle. An optional dependency with an obstacle is ignored. If the service `has_run` before a stop, all
+    dependencies are optional, except for stopped ones.
     """
     waits, blocked = [], []
     sidecar = settings_of(spec).sidecar
-    for dependency in spec.depends_on:
+    for dependency in awaited_dependencies(view, spec, has_run):
         if sidecar is not None and dependency.service.lower() == sidecar.main.lower():
             continue  # each task waits for its own main task
         service = view.service_by_name(dependency.service)
@@ -55,6 +58,23 @@ def wait_reason(view: View, spec: ServiceSpec) -> str:
         elif dependency.required:
             blocked.append(f"{text}: {obstacle}")
     return next(iter((*blocked, *waits)), "")
+
+
+def awaited_dependencies(view: View, spec: ServiceSpec, has_run: bool) -> Iterable[ServiceDependency]:
+    return _after_stop(view, spec) if has_run else spec.depends_on
+
+
+def _after_stop(view: View, spec: ServiceSpec) -> Iterator[ServiceDependency]:
+    """Yield the dependencies for a start. A migration does not run again, so its own dependencies take its place."""
+    queue = list(spec.depends_on)
+    for dependency in queue:
+        service = view.service_by_name(dependency.service)
+        if service is None or service.spec.name == spec.name:
+            continue
+        if service.halted or dependency.condition is DependencyCondition.SERVICE_COMPLETED_SUCCESSFULLY:
+            queue += [item for item in service.spec.depends_on if item not in queue]
+        else:
+            yield replace(dependency, required=dependency.required and is_stopped(view, service))
 
 
 def is_blocked(reason: str) -> bool:
@@ -111,6 +131,8 @@ def _obstacle(view: View, service: Service | None, dependency: ServiceDependency
     if service is None:
         return "there is no such service"
     name = service.spec.name
+    if is_stopped(view, service):
+        return f"{name} is stopped, so run {start_command(service)}"
     if _waits_for(view, service, waiting):
         return f"{name} itself waits for {waiting}, so remove one of the dependencies between them"
     check = service.spec.task.container.health_check

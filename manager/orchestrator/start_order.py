@@ -1,14 +1,14 @@
 """Delays the tasks of a new service until the services in its `depends_on` are in the required states.
 
-The tasks wait while `Service.wait_reason` is set. Once the reason is empty, only a restore of the cluster sets it
-again. So restarts, updates and scaling do not wait.
+The tasks wait while `Service.wait_reason` is set. Once the reason is empty, only a start after a stop or a restore of
+the cluster sets it again. So restarts, updates and scaling do not wait.
 """
 
 from collections.abc import Sequence
 from dataclasses import replace
 
 from core.model import Service, Task, TaskState
-from manager.orchestrator.start_conditions import wait_reason
+from manager.orchestrator.start_conditions import awaited_dependencies, wait_reason
 from manager.queries.sidecars import main_task_of
 from manager.state.store import Event, EventKind, Transaction
 from manager.state.worklist import Worklist
@@ -27,7 +27,7 @@ class StartOrder:
 
     def start(self, tx: Transaction, now: int) -> int | None:
         for service in tx.services():
-            self._add(service)
+            self._add(tx, service)
         return now
 
     def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
@@ -44,17 +44,17 @@ class StartOrder:
         item = event.object
         if isinstance(item, Service):
             if event.kind is not EventKind.DELETE:
-                self._add(item)
+                self._add(tx, item)
             self._check_dependents(item.spec.name)
         elif isinstance(item, Task) and item.status.state >= TaskState.STARTING:
             self._check_dependents(item.service_name)
             if item.main is not None:
                 self._check_dependents(main_task_of(tx, item).service_name)
 
-    def _add(self, service: Service) -> None:
+    def _add(self, tx: Transaction, service: Service) -> None:
         if service.wait_reason:
             self._unchecked.add(service.id)
-            for dependency in service.spec.depends_on:
+            for dependency in awaited_dependencies(tx, service.spec, service.has_run):
                 self._waiting.setdefault(dependency.service.lower(), {})[service.id] = None
 
     def _check_dependents(self, name: str) -> None:
@@ -62,7 +62,7 @@ class StartOrder:
 
     def _process(self, tx: Transaction, service_id: str) -> None:
         service = tx.service(service_id)
-        reason = wait_reason(tx, service.spec) if service is not None and service.wait_reason else ""
+        reason = wait_reason(tx, service.spec, service.has_run) if service and service.wait_reason else ""
         if not reason:
             self._waiting = {
                 name: ids for name, waiting in self._waiting.items() if (ids := _without(waiting, service_id))

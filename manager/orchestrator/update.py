@@ -232,7 +232,7 @@ class UpdateSupervisor:
 
     def _replace_dirty(self, tx: Transaction, service: Service, rollout: Rollout, limit: int, now: int) -> None:
         config = config_of(tx, service)
-        while rollout.dirty:
+        while rollout.dirty and not service.is_stopped:
             slot = rollout.next_slot(tx, service, config)
             if slot is None:
                 return
@@ -292,7 +292,7 @@ def _kind_of_rollout(service: Service) -> type[Rollout]:
 
 def _has_all_slots(tx: Transaction, service: Service, now: int) -> bool:
     """Return whether all slots are filled. In a rollback, slots can be empty because tasks failed during the update."""
-    if service.spec.mode is not ServiceMode.REPLICATED:
+    if service.spec.mode is not ServiceMode.REPLICATED or service.is_stopped:
         return True
     filled = sum(is_filled(tx, service, tasks, now) for tasks in tx.slots(service.id).values())
     return filled >= replicas_of(service)

@@ -39,6 +39,7 @@ GUARDS: Mapping[StopReason, tuple[Guard, ...]] = {
     StopReason.BACKUP: (guards.quorum, guards.running_job, guards.running_release, guards.node_for_restart),
     # A user has asked for these stops.
     StopReason.SCALED_DOWN: (),
+    StopReason.SERVICE_STOPPED: (),
     StopReason.TEAM: (),
     StopReason.RUN_ENDED: (),
     StopReason.RELEASE_ENDED: (),

@@ -62,7 +62,7 @@ def needs_canary(view: View, service: Service, spec: ServiceSpec) -> bool:
     Without old tasks that serve routes, there is nothing to protect, and nothing to compare new tasks with.
     """
     old = old_spec(service)
-    if settings_of(spec).canary is None or not replaces_tasks(old.task, spec.task):
+    if service.is_stopped or settings_of(spec).canary is None or not replaces_tasks(old.task, spec.task):
         return False
     tasks = view.tasks_of_service(service.id)
     return service.trial is not None or (

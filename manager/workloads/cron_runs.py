@@ -29,7 +29,7 @@ def counted_from(job: Service, cron: Cron, now: int) -> Service:
     run = status_of(job).run
     # The previous leader's clock may have been ahead, and its time must not run again.
     after = run.scheduled_at if run is not None and now < run.scheduled_at < now + MAX_CLOCK_SKEW else now
-    return with_status(job, next_at=0 if cron.is_paused else cron.schedule.next_after(after))
+    return with_status(job, next_at=0 if cron.is_paused or job.is_stopped else cron.schedule.next_after(after))
 
 
 def with_new_run(job: Service, scheduled_at: int, now: int, is_manual: bool = False) -> Service:
@@ -48,6 +48,8 @@ def with_result(job: Service, result: CronResult, message: str, now: int) -> Ser
     run = replace(status.run, ended_at=now, result=result, message=message)
     if result is CronResult.REPLACED:
         return with_status(job, run=run)
+    if result is CronResult.STOPPED:
+        return with_status(job, run=run, overlaps=0)
     if result is CronResult.SUCCEEDED:
         return with_status(job, run=run, last_success=run, overlaps=0)
     return with_status(job, run=run, last_failure=run, overlaps=0)

@@ -92,7 +92,7 @@ def updated_job(view: View, old: Service, new: Service, now: int, is_rollback: b
         new = replace(new, cron=CronStatus(run=_unfinished_run(view, old)))
     if before is None or (before.schedule, before.is_paused) != (cron.schedule, cron.is_paused):
         new = counted_from(new, cron, now)
-    if not is_rollback and new.spec.task.force_update > old.spec.task.force_update:
+    if not (is_rollback or new.is_stopped) and new.spec.task.force_update > old.spec.task.force_update:
         new = with_new_run(new, now, now, is_manual=True)
     return new
 

@@ -24,6 +24,8 @@ _SECTIONS: dict[str, Lazy] = {
         "ps": ("pyswarm.cli.stack.overview", "overview", "List the services with their states"),
         "logs": ("pyswarm.cli.stack.logs", "logs", "Fetch the logs of all services, or of some"),
         "restart": ("pyswarm.cli.stack.restart", "restart", "Restart all services or some, like a deployment"),
+        "stop": ("pyswarm.cli.stack.stop_and_start", "stop", "Stop all services or some, and keep their data"),
+        "start": ("pyswarm.cli.stack.stop_and_start", "start", "Start stopped services again"),
         "run": ("pyswarm.cli.stack.run", "run", "Run a command once in a new container of a service"),
     },
     "Deploy": {

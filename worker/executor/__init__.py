@@ -44,6 +44,10 @@ class Controller(Protocol):
         """Wait until a call of `start` has found the container started. It need not be healthy."""
         ...
 
+    def set_stop_reason(self, reason: str) -> None:
+        """Record why the managers stop the task. This decides how long its unnamed volumes are kept."""
+        ...
+
     def mark_proved(self) -> None:
         """Give an unproved task's processes their ordinary OOM score."""
         ...

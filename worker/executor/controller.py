@@ -168,6 +168,9 @@ class ContainerController:
     async def started(self) -> None:
         await self._started.wait()
 
+    def set_stop_reason(self, reason: str) -> None:
+        self._task = dataclasses.replace(self._task, stop_reason=reason)
+
     def mark_proved(self) -> None:
         self._task = dataclasses.replace(self._task, is_unproved=False)
         set_oom_scores(self._task, self._observed.container)

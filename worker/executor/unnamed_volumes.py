@@ -22,6 +22,7 @@ from core.known_software import SCRATCH_FOLDERS, is_store
 from core.logs import logger
 from core.model import MountType, Task, TaskState, UnnamedVolume
 from core.settings.service import settings_of
+from core.settings.stops import StopReason
 from core.settings.volumes import path_as_name
 from worker.executor.containers import Container, ContainerGone, Containers, UnnamedFolders
 from worker.executor.machine import is_final
@@ -94,8 +95,8 @@ class UnnamedVolumes:
     async def after_end(self, task: Task, container: Container | None, was_stopped: bool = False) -> None:
         """Set the task's written volumes aside. `container` is None if it does not exist.
 
-        They expire only if the task `was_stopped` for a change. After a crash or a shutdown, the next task may come
-        much later.
+        They expire only if the task `was_stopped` for a change. After a crash, a shutdown or `pyswarm stop`, the next
+        task may come much later.
         """
         async with self._storage.lock(f"unnamed volumes of {task.id}"):
             with _retried():
@@ -210,7 +211,8 @@ def _set_aside(task: Task, folder: Path, volume: UnnamedVolume | None, was_stopp
     if volume is not None:
         now = time.time_ns()
         at = task.status.timestamp if is_final(task.status.state) else now  # an earlier daemon has seen its end
-        expires_at = now + KEEP_TIME if was_stopped or task.status.state is TaskState.SHUTDOWN else 0
+        was_stopped |= task.status.state is TaskState.SHUTDOWN
+        expires_at = now + KEEP_TIME if was_stopped and task.stop_reason != StopReason.SERVICE_STOPPED else 0
         copy = Copy(_name_of(volume), secrets.token_hex(6), at=at, expires_at=expires_at, unnamed=volume)
         disk.take_from(folder, copy)
     disk.note_unnamed(folder, None)

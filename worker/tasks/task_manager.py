@@ -95,6 +95,8 @@ class TaskManager:
             log.warning("update ignored: it lowers the desired state", task=task.id, desired=task.desired_state.name)
         if self.task.is_unproved and not task.is_unproved:
             self.controller.mark_proved()
+        if task.stop_reason:
+            self.controller.set_stop_reason(task.stop_reason)
         self.task = machine.updated(self.task, task)
         self._expect_release()
         self._run_next_step()

@@ -16,7 +16,7 @@ from manager.control.explain import Scratch
 from manager.control.local.base import id_for
 from manager.control.local.objects import ObjectCalls
 from manager.control.local.routing import RoutingCalls
-from manager.control.releases import steps, submission
+from manager.control.releases import steps, stopping, submission
 from manager.scheduler.memory import UNMEASURED, MemoryUse
 from manager.state.store import Transaction
 from manager.state.store.level import TooNew
@@ -52,6 +52,15 @@ class ReleaseCalls(ObjectCalls, RoutingCalls):
             return result
         current = self._store.get(Release, result.release.id)
         return replace(result, release=current or result.release)
+
+    async def set_stopped(self, stack: str, names: list[str], is_stopped: bool, by: str) -> None:
+        def change(tx: Transaction) -> None:
+            if is_stopped:
+                stopping.stop_services(tx, stack, names, by, self._clock.now())
+            else:
+                stopping.start_services(tx, stack, names, by, new_id, self._clock.now())
+
+        await self._replicator.update(change)
 
     async def cancel_release(self, stack: str, by: str = "") -> Release:
         return self._written(Release, await self._replicator.update(lambda tx: steps.cancel_release(tx, stack, by)))

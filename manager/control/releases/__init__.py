@@ -24,6 +24,7 @@ ports when it is ready (`renames.py`). `watch.py` compares the routes' errors, a
 
 A restart raises `force_update` in the present specs, and its revert lowers it again (`restarts.py`). Other releases
 keep that counter, and look past restarts for the stack's earlier state.
+`stopping.py` stops and starts services, for users and for deployments.
 
 `Release.backups` records which backups a release has requested before its migration, and then their snapshots
 (`backups.py`). No service gets its spec until all are complete.

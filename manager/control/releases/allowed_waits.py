@@ -1,8 +1,6 @@
 """The waits that a service's file allows. They do not count as time without progress."""
 
 from core.model import Release, Service, Task, TaskState
-from manager.orchestrator.restart import stop_limit
-from manager.queries.clients import drain_timeout_of
 from manager.queries.releases import unpacked
 from manager.queries.tasks import is_wanted
 from manager.queries.waits import may_still_run
@@ -20,11 +18,6 @@ def end_of_allowed_waits(view: View, release: Release, service: Service, last_pr
     grace_end = last_progress + max(spec.task.container.stop_grace_period or 0 for spec in specs)
     ends = [_end_of_wait(view, task, grace_end) for task in view.tasks_of_service(service.id)]
     return max([last_progress, *ends])
-
-
-def stop_deadline(view: View, task: Task) -> int:
-    """Return when (ns) a stopped task has had all the time for its open requests and its stop."""
-    return task.meta.updated_at + drain_timeout_of(view, task) + stop_limit(task)
 
 
 def _end_of_wait(view: View, task: Task, grace_end: int) -> int:

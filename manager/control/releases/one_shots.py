@@ -4,6 +4,7 @@ from core.model import Service, Task, TaskState
 from core.settings.stops import StopReason
 from manager.orchestrator.start_conditions import has_completed
 from manager.queries.releases import services_of
+from manager.queries.stopped import is_stopped
 from manager.queries.tasks import is_live
 from manager.queries.waits import may_still_run
 from manager.state.store import Transaction, View
@@ -12,8 +13,10 @@ from manager.stops.gate import stop
 
 def ran_to_completion(view: View, service: Service) -> bool:
     """Return whether a service that is no job has ended with exit code 0, so that a new spec would run it again."""
+    if service.spec.mode.is_job or is_stopped(view, service):
+        return False
     tasks = view.tasks_of_service(service.id)
-    return not service.spec.mode.is_job and not any(map(is_live, tasks)) and has_completed(view, service)
+    return not any(map(is_live, tasks)) and has_completed(view, service)
 
 
 def is_busy(view: View, service: Service) -> bool:

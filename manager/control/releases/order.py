@@ -44,7 +44,8 @@ def in_order(
             graph.add(graph.after, main, name)  # otherwise new main tasks would start without the sidecar
     for name, member in members.items():
         for other in dependencies.nearest(name, members):
-            graph.add(graph.awaits if is_ordered else graph.after, name, other)
+            must_be_ready = is_ordered or members[other].was_stopped
+            graph.add(graph.awaits if must_be_ready else graph.after, name, other)
         for other in sorted(members.keys() & member.after):
             graph.add(graph.after, name, other)
     cron_jobs = [name for name in members if is_ordered and settings_of(specs[name]).cron]

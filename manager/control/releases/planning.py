@@ -27,6 +27,7 @@ from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import HALTED, has_unfinished_revert, state_of
 from manager.queries.releases import (
     Specs,
+    active_release,
     changed_services,
     count_of,
     is_first,
@@ -39,6 +40,7 @@ from manager.queries.releases import (
     unpacked,
     without_restarts,
 )
+from manager.queries.stopped import awaits_first_start, is_stopped, with_dependencies
 from manager.queries.teams import keeps_credentials
 from manager.routing.route_checks import with_route_ports
 from manager.scheduler.memory import MemoryUse
@@ -111,6 +113,7 @@ class _Plan:
         self._request = request
         self._goal = goal
         self._inherited = inherited
+        self._stopped = _found_stopped(view, request, goal, services)
         self._after = {item.spec.name: item.after for item in request.services}
         current = {name: service.spec for name, service in services.items()}
         self.wanted = {name: spec for name, spec in (current | dict(goal.specs)).items() if name not in goal.removed}
@@ -129,6 +132,9 @@ class _Plan:
         action = _action(self._view, self.wanted.get(name), service, is_one_shot, name in self._goal.specs)
         if self._request.options.is_restart and name in self._goal.specs:
             action = Action.RUN
+        was_stopped = name in self._stopped
+        if was_stopped and action == Action.KEEP:
+            action = Action.RUN
         if runs_once and self._request.is_rollback and not self._request.run_jobs:
             action = _WITHOUT_RUN.get(action, action)
         earlier = self._earlier_spec(name, service, action, runs_once)
@@ -140,7 +146,7 @@ class _Plan:
             # An unfinished release has made this change. This release must watch it, and may have to revert it.
             action = Action.REMOVE if service is None else Action.RUN
         replicas = count_of(service.spec) if service else None
-        member = ReleasedService(name, action, is_one_shot, had_completed, replicas=replicas)
+        member = ReleasedService(name, action, is_one_shot, had_completed, replicas=replicas, was_stopped=was_stopped)
         if action not in _UNCHANGED:
             self.changed.append(replace(member, after=self._after.get(name, ())))
             if earlier is not None:
@@ -150,7 +156,7 @@ class _Plan:
 
     def _earlier_spec(self, name: str, service: Service | None, action: Action, runs_once: bool) -> ServiceSpec | None:
         """Return what a revert gives the service; None if it removes the service."""
-        if action == Action.REMOVE and service is not None and service.wait_reason:
+        if action == Action.REMOVE and service is not None and awaits_first_start(service):
             return None  # it has never started, and on its return it would not wait for its migration
         current = service.spec if service else None
         return current if runs_once else self._inherited.get(name, current)
@@ -193,6 +199,17 @@ def _action(view: View, spec: ServiceSpec | None, service: Service | None, is_on
         is_due = state_of(service) in HALTED or has_unfinished_revert(service) or bool(left_off(view, service))
     lacks_schedule = service.cron is None and bool(settings_of(spec).cron)  # an earlier version has stored it
     return Action.RUN if is_named and (is_due or service.halted or lacks_schedule) else Action.KEEP
+
+
+def _found_stopped(view: View, request: ReleaseRequest, goal: _Goal, services: Mapping[str, Service]) -> set[str]:
+    """Return the stopped services that a deployment starts or removes, also for one that it supersedes."""
+    if not request.services:
+        return set()
+    needed = with_dependencies(view, [Service(spec=spec) for spec in goal.specs.values()])
+    names = {name for name in (*needed, *goal.removed) if name in services and is_stopped(view, services[name])}
+    if active := active_release(view, request.stack):
+        names |= {item.name for item in active.services if item.was_stopped and item.name in needed}
+    return names
 
 
 def _one_shots(specs: Collection[ServiceSpec]) -> set[str]:

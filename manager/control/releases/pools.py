@@ -14,8 +14,9 @@ from core.model import MountType, PoolMove, Release, Service, Task, TaskSpec, Ta
 from core.settings.releases import Progress
 from core.settings.service import settings_of
 from core.settings.stops import StopReason
-from manager.control.releases.progress import READY, is_stopping
+from manager.control.releases.progress import READY
 from manager.control.releases.service_progress import Verdict
+from manager.orchestrator.restart import is_stopping
 from manager.queries.clients import is_switched, pool_move_of, tasks_with_pools
 from manager.queries.conditions import serves
 from manager.queries.releases import changed_services, services_of

@@ -4,17 +4,17 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from core.clock import SECOND
-from core.model import Release, ReleaseCause, ReleasedService, Service, ServiceSpec, Task, TransferStep, Volume
+from core.model import Release, ReleaseCause, ReleasedService, Service, ServiceSpec, TransferStep, Volume
 from core.model.traffic import RoutingStatus
 from core.settings.releases import Cause, Progress, Revert, State
 from core.settings.service import settings_of
 from core.units import format_duration
-from manager.control.releases.allowed_waits import stop_deadline
 from manager.control.releases.backups import is_backing_up
 from manager.control.releases.one_shots import busy_one_shots
 from manager.control.releases.service_progress import ServiceJudge, Verdict
 from manager.control.services import port_holders
 from manager.diagnosis import Code, RouteCheck, Severity
+from manager.orchestrator.restart import is_stopping
 from manager.orchestrator.rollout import DEFAULT_MONITOR
 from manager.orchestrator.update_status import config_of, has_unfinished_revert
 from manager.queries.clients import is_switching, listens
@@ -32,9 +32,10 @@ from manager.queries.releases import (
     target_of,
     unpacked,
 )
+from manager.queries.stopped import awaits_first_start
 from manager.queries.tasks import is_dirty, is_wanted
 from manager.queries.waits import may_still_run
-from manager.state.store import PENDING, View
+from manager.state.store import View
 
 READY = (Progress.WATCHING, Progress.RETIRING, Progress.DONE)
 _OF_REVERT = {Progress.DONE: Progress.REVERTED, Progress.FAILED: Progress.FAILED}
@@ -150,7 +151,7 @@ class Judge:
         for member in changed_services(self._release):
             if member.name == service.spec.name and not member.spared and needs_revert(self._release, member, service):
                 spec = target_of(self._release, member, service)
-        return spec is not None and count_of(spec) > 0
+        return spec is not None and count_of(spec) > 0 and not service.is_stopped
 
     def _before_its_turn(self, member: ReleasedService, spec: ServiceSpec | None) -> Verdict:
         """Judge a service that has not got its `spec` yet, which is None if the release removes it."""
@@ -238,7 +239,7 @@ class Judge:
         sidecar = settings_of(spec).sidecar
         main = self._services.get(sidecar.main if sidecar else spec.name)
         if main is not None:
-            return bool(main.wait_reason)
+            return awaits_first_start(main)
         # A renamed service must not prove itself against the old version of a service that it depends on.
         is_rename = any(item.is_removed_last for item in self._release.services)
         return not (self._release.is_rollback or is_rename)
@@ -263,15 +264,6 @@ class Judge:
             if (is_removed or not is_wanted(task)) and is_stopping(self._view, task, self._now):
                 return Verdict(Progress.RETIRING, active_until=self._now)
         return Verdict(Progress.DONE)
-
-
-def is_stopping(view: View, task: Task, now: int) -> bool:
-    """Return whether the task may still run. Give up on a task that has had all the time for its stop."""
-    if not may_still_run(view, task):
-        return False
-    if task.meta.version == PENDING or is_wanted(task):
-        return True
-    return now < stop_deadline(view, task)
 
 
 def stalled(code: Cause, limit: int, verdicts: Mapping[str, Verdict], is_teams: bool) -> ReleaseCause:

@@ -15,8 +15,9 @@ from core.settings.service import settings_of
 from manager.control.releases.one_shots import ran_to_completion
 from manager.diagnosis.remedies import has_failed, has_succeeded
 from manager.queries.clients import is_switching
-from manager.queries.releases import active_release, count_of
+from manager.queries.releases import active_release, count_of, services_of
 from manager.queries.sidecars import is_sidecar, main_of
+from manager.queries.stopped import start_command
 from manager.queries.tasks import in_order, is_dirty, is_live, is_wanted, may_have, successor
 from manager.state.store import Transaction, View
 from manager.state.store.level import TooNew, level_of
@@ -26,7 +27,7 @@ def restarted_specs(
     view: View, request: ReleaseRequest, services: Mapping[str, Service], one_shots: Collection[str]
 ) -> dict[str, ServiceSpec]:
     """Return the specs that replace the tasks, by name. `services` are those of the stack."""
-    _check_request(view, request, services)
+    _check_request(view, request)
     specs = {}
     for name in request.restarted or services:
         if name not in services:
@@ -40,6 +41,8 @@ def restarted_specs(
         if request.restarted or (has_tasks and not obstacle):
             task = service.spec.task
             specs[name] = replace(service.spec, task=replace(task, force_update=task.force_update + 1))
+    if not specs and any(service.is_stopped for service in services.values()):
+        raise FailedPrecondition(f"stack {request.stack} is stopped: run `pyswarm start {request.stack}`")
     if not specs:
         raise FailedPrecondition(f"no service of {request.stack} runs all the time: see `pyswarm ps {request.stack}`")
     return specs
@@ -51,7 +54,7 @@ def left_off(view: View, service: Service) -> list[Task]:
     There are none unless a replica has crashed or was interrupted under `safe`. The list then includes the replicas
     of lost nodes, because a release waits for all slots.
     """
-    if not settings_of(service.spec).has_safe_defaults or service.spec.mode.is_job:
+    if not settings_of(service.spec).has_safe_defaults or service.spec.mode.is_job or service.is_stopped:
         return []
     slots = view.slots(service.id).values()
     last_tasks = [in_order(tasks)[-1] for tasks in slots if not any(map(is_wanted, tasks))]
@@ -88,13 +91,18 @@ def _can_start_again(view: View, service: Service, task: Task) -> bool:
     return bool(task.slot) or may_have(view, view.node(task.node_id), service)
 
 
-def _check_request(view: View, request: ReleaseRequest, services: Mapping[str, Service]) -> None:
+def _check_request(view: View, request: ReleaseRequest) -> None:
     stack = request.stack
     if level_of(view) < LEVEL_0_5:
         raise TooNew("a restart", LEVEL_0_5)
     if request != ReleaseRequest(stack, request.options, restarted=request.restarted):
         raise InvalidArgument("a restart keeps the stack as it is: send only the names of services, and the options")
-    if not services:
+    check_idle(view, stack)
+
+
+def check_idle(view: View, stack: str) -> None:
+    """Raise an error unless the stack has services, and no active release."""
+    if not services_of(view, stack):
         raise NotFound(f"nothing found in stack: {stack}")
     if active := active_release(view, stack):
         raise FailedPrecondition(
@@ -105,6 +113,8 @@ def _check_request(view: View, request: ReleaseRequest, services: Mapping[str, S
 def _obstacle(view: View, service: Service, one_shots: Collection[str]) -> str:
     """Return why the service cannot restart, with advice; empty if it can."""
     name = service.spec.name
+    if service.is_stopped:
+        return f"it is stopped. Run `{start_command(service)}`"
     if service.spec.mode.is_job or name in one_shots or ran_to_completion(view, service):
         return f"it runs to completion. To run it again, use `pyswarm service update --force {name}`"
     if not count_of(service.spec):

@@ -22,12 +22,13 @@ from core.settings import ready
 from core.settings.releases import NO_LIMIT, Action, Cause, Method, Pools, Progress, State
 from core.settings.service import settings_of
 from core.units import format_duration
-from manager.control.releases.allowed_waits import end_of_allowed_waits, stop_deadline
+from manager.control.releases.allowed_waits import end_of_allowed_waits
 from manager.control.releases.one_shots import is_busy
 from manager.control.releases.restarts import force_update_of
 from manager.diagnosis import Code, Finding, Phase, RouteCheck, ServiceStatus, Severity, status_of
 from manager.diagnosis.remedies import exceeded_default, has_failed, lacked_host_memory, reason_of
 from manager.diagnosis.status import skipped_slots
+from manager.orchestrator.restart import stop_deadline
 from manager.orchestrator.retries import is_excused
 from manager.orchestrator.rollout import DEFAULT_MONITOR
 from manager.orchestrator.start_conditions import has_completed
@@ -38,6 +39,7 @@ from manager.queries.clients import is_switched, is_switching, listens, pool_mov
 from manager.queries.conditions import serving_tasks
 from manager.queries.releases import count_of, has_same_settings, is_first, unpacked
 from manager.queries.sidecars import is_sidecar
+from manager.queries.stopped import is_stopped
 from manager.queries.tasks import host_of, is_dead, is_dirty, is_wanted, label_of, newest, replicas_of
 from manager.queries.waits import lost_migration, unknown_end
 from manager.state.store import PENDING, View
@@ -159,10 +161,12 @@ class ServiceJudge:
         """Return whether the new tasks have waited for the stop of old tasks, or of a removed service."""
         if self._member.action == Action.CREATE:
             return any(item.conflict for item in self._release.services)
-        return self._config.order is UpdateOrder.STOP_FIRST
+        return self._member.was_stopped or self._config.order is UpdateOrder.STOP_FIRST
 
     def _needs_no_further_task(self) -> bool:
         service = self._service
+        if is_stopped(self._view, service):
+            return True
         if service.cron is not None or (service.spec.mode.is_job and is_sidecar(service)):
             return True  # a new spec starts no task
         if not self._member.is_one_shot or self._is_rolled_back():

@@ -21,6 +21,7 @@ from manager.control.releases.renames import hand_over, takes_over
 from manager.control.releases.restarts import force_update_of, refill
 from manager.control.releases.service_progress import Verdict, is_past_timeout
 from manager.control.releases.sparing import stays_broken, with_returned, with_spared
+from manager.control.releases.stopping import start_stopped, stop_service
 from manager.control.releases.switches import follow_method, give_room
 from manager.control.releases.update_plan.plan import method_of
 from manager.control.releases.watch import Watches, withdraw_names
@@ -236,7 +237,11 @@ def send(
     )
     if service is not None and not is_revert:
         follow_method(tx, release, method, service, stored, now)
+        if member.was_stopped:
+            start_stopped(tx, [tx.service(service_id) or stored], _author_of(release), now)
         refill(tx, tx.service(service_id) or stored, ids, now)
+    elif is_revert and member.was_stopped:
+        stop_service(tx, stored, _author_of(release), now)
 
 
 def _author_of(release: Release) -> str:

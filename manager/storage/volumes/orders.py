@@ -17,9 +17,11 @@ from core.model import (
 )
 from core.model.volumes import INCOMING, LATEST, STANDBY
 from core.settings.labels import TEAM
-from core.settings.volumes import BACKUP, own_labels, parse_min_keep, settings_of
-from manager.queries.bindings import users_of
+from core.settings.volumes import BACKUP, BACKUP_BEFORE, own_labels, parse_min_keep, settings_of
+from manager.queries.bindings import tasks_using, users_of
 from manager.queries.paths import orders_of
+from manager.queries.stopped import is_stopped
+from manager.queries.tasks import is_live
 from manager.queries.teams import team_of
 from manager.state.store import View
 from manager.storage.volumes.expiry import min_keep_of
@@ -103,7 +105,15 @@ def _backup_job(view: View, volume: Volume) -> VolumeJob:
     if parse_min_keep(job.min_keep) and _is_before_0_5(view, volume.node_id):
         # The node would ignore the minimum. Without the plan, it deletes nothing.
         job = replace(job, labels={key: value for key, value in job.labels.items() if key != BACKUP})
+    if BACKUP_BEFORE in job.labels and _is_at_rest(view, volume.spec.name):  # no task could run the command
+        job = replace(job, labels={key: value for key, value in job.labels.items() if key != BACKUP_BEFORE})
     return _with_repository(view, job, volume.backup.place, volume.spec.name)
+
+
+def _is_at_rest(view: View, name: str) -> bool:
+    """Return whether the volume has no task because a service is stopped."""
+    has_task = any(is_live(task) for task, _ in tasks_using(view, name))
+    return not has_task and any(is_stopped(view, service) for service in users_of(view, name))
 
 
 def _is_before_0_5(view: View, node_id: str) -> bool:

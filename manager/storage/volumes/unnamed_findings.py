@@ -9,6 +9,7 @@ from core.settings.volumes import is_name, path_as_name
 from core.units import format_size
 from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind
 from manager.queries.nodes import hostname_of, is_usable
+from manager.queries.stopped import is_stopped
 from manager.queries.tasks import is_live
 from manager.queries.unnamed import UnnamedData, data_for, unnamed_data_on, used_data_of
 from manager.state.store import View
@@ -58,6 +59,9 @@ def _left_behind(view: View, data: UnnamedData, copy: VolumeCopy, now: int) -> F
 
 
 def _is_awaited(view: View, data: UnnamedData) -> bool:
+    service = view.service(data.volume.service_id)
+    if service is not None and is_stopped(view, service) and data.copy is not None and not data.copy.expires_at:
+        return True
     tasks = view.tasks_of_slot(data.volume.service_id, data.volume.slot or data.node.id)
     starting = (task for task in tasks if is_live(task) and task.status.state < TaskState.RUNNING)
     return any(data_for(view, task) == data for task in starting)

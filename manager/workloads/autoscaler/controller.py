@@ -76,7 +76,7 @@ class Autoscaler:
             self._memories.pop(service_id, None)
             self._readings.statuses.pop(service_id, None)
             return 0
-        if not (replicas := replicas_of(service)):
+        if service.is_stopped or not (replicas := replicas_of(service)):
             self._memories.pop(service_id, None)
             self._readings.statuses[service_id] = AutoscaleStatus(service_id, hold=Hold.STOPPED)
             return 0

@@ -29,6 +29,8 @@ def of_autoscaler(service: Service, statuses: Sequence[AutoscaleStatus], now: in
         message = f"{spec.name} is not autoscaled, because it is not a replicated service"
         yield Finding(Code.AUTOSCALE, Severity.WARNING, message, f"remove the label {LABEL}")
         return
+    if service.is_stopped:
+        return
     if not replicas_of(service):
         yield Finding(Code.AUTOSCALE, Severity.NOTE, f"{spec.name} is not autoscaled while it has 0 replicas")
         return

@@ -13,6 +13,7 @@ from pyswarm.cli.parsing.short_names import with_full_names
 from pyswarm.cli.service.explain import explain_format_option
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import NOT_FOUND, ApiError, OperationFailed
+from pyswarm.client.lookups import name_of
 from pyswarm.client.texts.findings import (
     ERROR,
     NOTE,
@@ -25,6 +26,7 @@ from pyswarm.client.texts.findings import (
     problems_in,
 )
 from pyswarm.common import api
+from pyswarm.common.json_objects import omit_zero
 
 _FINDINGS = ApiPath[list[api.Finding]]("/pyswarm/findings")
 _HAS_WARNINGS, _HAS_ERRORS = 2, 3
@@ -71,15 +73,19 @@ def status(client: Client, strict: bool, shown_as: str) -> None:
     client.require_level(LEVEL_0_4, "`pyswarm status`")
     found, gaps = _read(client, {"severity": [ERROR, WARNING]})
     risks = client.get(ApiPath[list[api.Finding]](RISKS))
+    stopped = sorted(name_of(service) for service in client.get("/services") if service.get("Stopped"))
     if shown_as == "json":
         not_inspected = [name for gap in gaps for name in gap["Services"]]
-        click.echo(dump_json({"Findings": found, "Risks": risks, "NotInspected": not_inspected}, indent=4))
+        shown = {"Findings": found, "Risks": risks, "NotInspected": not_inspected, **omit_zero(Stopped=stopped)}
+        click.echo(dump_json(shown, indent=4))
     else:
         present = [*map(_with_subject, found), *gaps]
         sections: dict[str, Iterable[api.Finding]] = {
             "Now": present or [{"Message": "nothing needs attention", "Severity": NOTE}],
             "If a node fails": ({**item, "Message": f"{nodes}: {item['Message']}"} for nodes, item in by_nodes(risks)),
         }
+        if stopped:
+            sections["Stopped"] = [{"Message": ", ".join(stopped), "Severity": NOTE}]
         if precautions := [item for item in risks if item["Subject"]["Type"] == "cluster"]:
             sections["Precautions"] = precautions
         print_text("\n\n".join("\n".join([title, *indented(labelled(items))]) for title, items in sections.items()))

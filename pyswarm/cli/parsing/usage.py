@@ -26,7 +26,8 @@ UNSUPPORTED_FLAGS: Mapping[str, frozenset[str]] = {
 _OTHER_WORDS = {
     "node drain": "node update --availability drain NODE",
     "service restart": "pyswarm restart SERVICE, or service update --force SERVICE",
-    **dict.fromkeys(("stop", "service stop", "stack stop"), "service scale SERVICE=0"),
+    "service stop": "pyswarm stop SERVICE, or service scale SERVICE=0",
+    "service start": "pyswarm start SERVICE, or service scale SERVICE=1",
     **dict.fromkeys(("up", "stack up"), "stack deploy"),
     **{name: f"stack {name}" for name in ("plan", "releases", "rollback")},
     **dict.fromkeys(("down", "stack down"), "stack rm STACK"),

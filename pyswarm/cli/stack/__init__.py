@@ -19,6 +19,8 @@ stack = Group(
         "rollback": ("pyswarm.cli.stack.rollback", "rollback", "Return the stack to an earlier release"),
         "run": ("pyswarm.cli.stack.run", "run", "Run a command once in a new container of a service"),
         "services": ("pyswarm.cli.stack.show", "services", "List the services in the stack"),
+        "start": ("pyswarm.cli.stack.stop_and_start", "start", "Start stopped services again"),
+        "stop": ("pyswarm.cli.stack.stop_and_start", "stop", "Stop all services or some, and keep their data"),
     },
     help="Manage stacks.",
 )

@@ -33,7 +33,11 @@ def explain(client: Client, stack: str) -> None:
         if lines := problem_lines(findings, explanation):
             is_fine = False
             print_text(f"{name}: " + "\n".join(lines))
-    if is_fine:
+    stopped = [name for name, item in notes if item["Kind"] == "stopped"]
+    notes = [(name, item) for name, item in notes if name not in stopped]
+    if stopped:
+        print_text(f"stopped until `pyswarm start {stack}`: {', '.join(stopped)}")
+    if is_fine and not stopped:
         print_text(f"all services of {stack} run as specified")
     else:
         notes = [(name, item) for name, item in notes if item["Kind"] not in (_UNCHECKED, "not-inspected")]

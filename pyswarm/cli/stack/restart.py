@@ -10,7 +10,6 @@ from pyswarm.client.connection import Client
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.releases import with_cluster_settings
 from pyswarm.client.deployment.restart import restart_stack
-from pyswarm.client.lookups import name_of
 
 
 @command(
@@ -26,8 +25,7 @@ from pyswarm.client.lookups import name_of
 def restart(client: Client, /, names: tuple[str, ...], **given: FlagValue) -> None:
     selection = select(client, names)
     selection.require_services()
-    services = [] if selection.is_whole_stack else [name_of(service) for service in selection.services]
     console = Console(given["quiet"])
     options = DeployOptions(wait=not given["detach"], timeout=given["timeout"], message=given["message"])
     options = with_cluster_settings(client, options, console)
-    restart_stack(client, selection.stack, services, options, console)
+    restart_stack(client, selection.stack, selection.names, options, console)

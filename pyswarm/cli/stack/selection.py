@@ -34,6 +34,11 @@ class Selection(NamedTuple):
             return filters_for(self.stack)
         return {"id": {service["ID"]: True for service in self.services}}
 
+    @property
+    def names(self) -> list[str]:
+        """The names of the services; empty for the whole stack."""
+        return [] if self.is_whole_stack else [name_of(service) for service in self.services]
+
     def require_services(self) -> None:
         if not self.services:
             raise click.ClickException(f"nothing found in stack: {self.stack}")

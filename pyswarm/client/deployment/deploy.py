@@ -27,7 +27,7 @@ from pyswarm.client.lookups import objects_of, services_by_name, specs_of
 from pyswarm.client.project_files.upload import store_archive
 from pyswarm.client.retry import across_restarts
 from pyswarm.client.texts.plans import plan_lines
-from pyswarm.client.texts.releases import changed_services, heading, not_deployed, ttl_note
+from pyswarm.client.texts.releases import changed_services, heading, not_deployed, started_services, ttl_note
 from pyswarm.client.workloads import is_cron_job
 from pyswarm.common import api
 from pyswarm.common.rights import gained_rights
@@ -101,6 +101,8 @@ def _report_changes(
     changed = (before[item["Name"]]["Spec"] for item in entries if item["Name"] in before)
     report_removed_routes(changed, desired.services, reporter)
     _warn_of_removals(response, reporter)
+    if started := sorted(item["Name"] for item in started_services(release)):
+        reporter.info(f"Starting the stopped services: {', '.join(started)}")
     if options.is_safe:
         reporter.info(heading(release) if release else "No changes.")
         for line in plan_lines(release):

@@ -26,7 +26,7 @@ from pyswarm.client.lookups import network_names, objects_of, services_by_name, 
 from pyswarm.client.stopping import is_job, resumed
 from pyswarm.client.texts.canary import planned_steps
 from pyswarm.client.texts.plans import plan_lines, plans_of
-from pyswarm.client.texts.releases import backup_notes, ttl_note
+from pyswarm.client.texts.releases import backup_notes, started_services, ttl_note
 from pyswarm.client.texts.workloads import planned_effect, planned_role
 from pyswarm.client.workloads import is_cron_job
 from pyswarm.common import api
@@ -71,6 +71,9 @@ def plan_stack(
     lines += _services(client, desired, existing, ids, networks, options.prune, show_values)
     if tried:
         lines += _repeated_runs(tried, existing)
+        lines += [
+            f"~ service {item['Name']}: is stopped, and starts" for item in started_services(tried.get("Release"))
+        ]
     if tried and (lines or any("Refilled" in plan for plan in plans_of(tried.get("Release")).values())):
         lines += plan_lines(tried.get("Release"))
     return lines

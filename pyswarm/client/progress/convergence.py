@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from core.words import pluralize
 from pyswarm.client.progress.report import MAX_BARS, OVERALL, STATES, VERIFY, Line, Rejections, Report, slot_line
 from pyswarm.client.texts.canary import progress_of
+from pyswarm.client.texts.services import STOP_PHASES
 from pyswarm.common import api
 
 _DEFAULT_MONITOR = 5.0
@@ -44,6 +45,8 @@ class Convergence:
 
     def report(self, service: api.Service, status: api.ServiceStatus, now: float) -> Report:
         """Return the progress. `status` must have slots. `now` is in seconds of a monotonic clock."""
+        if status["Phase"] in STOP_PHASES:
+            return Report([Line(OVERALL, "the service is stopped")], done=True)
         update = service.get("UpdateStatus") or {}
         earlier = (self.before.get("UpdateStatus") if self.before else None) or {}
         state = update.get("State", "")

@@ -7,6 +7,7 @@ pyswarm reports an error.
 from dataclasses import dataclass, field, replace
 
 from pyswarm.client.progress.report import JOB, MAX_BARS, RANK, Line, Rejections, Report, one_line, slot_line
+from pyswarm.client.texts.services import STOP_PHASES
 from pyswarm.common import api
 
 
@@ -17,6 +18,8 @@ class JobProgress:
 
     def report(self, service: api.Service, status: api.ServiceStatus, now: float) -> Report:
         """`status` is the job's status, with slots."""
+        if status["Phase"] in STOP_PHASES:
+            return Report([Line(JOB, "the service is stopped")], done=True)
         mode, slots = service["Spec"]["Mode"].get("ReplicatedJob"), status.get("Slots", ())
         done, total = status["Done"], status["Total"]
         if mode is None and not total:

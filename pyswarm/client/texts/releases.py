@@ -25,6 +25,11 @@ def changed_services(release: api.Release | None) -> list[api.ReleasedService]:
     return [item for item in services if item["Action"] not in (Action.KEEP, Action.SKIP)]
 
 
+def started_services(release: api.Release | None) -> list[api.ReleasedService]:
+    """Return the entries of the stopped services that the release starts."""
+    return [item for item in changed_services(release) if item.get("WasStopped") and item["Action"] != Action.REMOVE]
+
+
 def commit_of(release: api.Release) -> str:
     """Return the short commit, with `-dirty` if its files had changes; an empty string if there is no commit."""
     return str(release.get("Commit", ""))[:_SHORT_COMMIT] + ("-dirty" if release.get("Dirty") else "")
@@ -182,9 +187,12 @@ def ending(release: api.Release, errors: Sequence[str] = ()) -> Iterator[str]:
         yield from _how_to_go_back(release, converted)
     if release["State"] == State.REVERTED:
         verb = "cancelled and reverted" if release["Cause"]["Code"] == Cause.CANCELLED else "reverted"
+        stopped = [item["Name"] for item in started_services(release) if "NotReverted" not in item]
         if errors:
             yield f"{name} was {verb}, but the earlier version does not work either:"
             yield from (f"    {error}" for error in errors)
+        elif stopped:
+            yield f"{name} was {verb}. Stopped as before: {', '.join(sorted(stopped))}"
         elif release.get("Previous"):
             yield f"{name} was {verb}: release {release['Previous']} serves"
         else:

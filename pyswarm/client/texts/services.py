@@ -6,6 +6,8 @@ from typing import NamedTuple
 from core.host_addresses import with_address
 from pyswarm.common import api
 
+STOP_PHASES = ("stopping", "stopped")
+
 
 class PortRange(NamedTuple):
     """Consecutive published ports, whose targets are either all equal or consecutive."""

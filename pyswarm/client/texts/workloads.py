@@ -20,6 +20,8 @@ def zoned_time(moment: str, timezone: str = "UTC") -> str:
 def schedule_line(service: api.Service) -> str:
     """Return the next three times of a cron job. It ends a command in place of a wait."""
     cron, name = service["Cron"], service["Spec"]["Name"]
+    if service.get("Stopped"):
+        return f"{name} has no next run while it is stopped"
     times = ", ".join(zoned_time(moment, cron["Timezone"]) for moment in cron["NextTimes"])
     now = f"{name} is running now; see `pyswarm service logs {name}`. " if _is_running(cron) else ""
     return now + (f"The schedule of {name} is paused" if cron["Paused"] else f"Next runs of {name}: {times}")
@@ -27,6 +29,8 @@ def schedule_line(service: api.Service) -> str:
 
 def replicas_remark(service: api.Service) -> str:
     """Return what `service ls` shows after the number of tasks; an empty string for an ordinary service."""
+    if service.get("Stopped"):
+        return "stopped"
     if cron := service.get("Cron"):
         return f"{_last_run(cron)}, {_next_run(cron)}"
     if autoscale := service.get("Autoscale"):

@@ -37,6 +37,7 @@ class ProposedChanges(TypedDict, total=False):
     Restarted: Sequence[str]
     Overlapping: Sequence[str]
     Rebalanced: Sequence[str]
+    Stopped: Sequence[str]
     Promoted: Sequence[str]
     CancelledStack: str
     UpdatedSecret: str

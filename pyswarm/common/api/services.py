@@ -104,6 +104,7 @@ class Service(Meta, Workload):
     Rebalance: NotRequired[Rebalance]
     Error: NotRequired[str]
     Blocked: NotRequired[str]
+    Stopped: NotRequired[bool]
 
 
 class ChangedService(TypedDict):
@@ -257,6 +258,8 @@ class ReleasedService(ReleaseProgress, ReleaseSpecs):
     Name: str
     Action: str
     OneShot: NotRequired[bool]
+    WasStopped: NotRequired[bool]
+    """Whether the deployment has found the service stopped."""
     NotReverted: NotRequired[str]
     Volumes: NotRequired[list[str]]
     """After a failure, the volumes whose data the new image may have converted."""

@@ -111,6 +111,8 @@ _DEPLOYER = (
     "POST /pyswarm/stacks/{stack}/releases",
     "POST /pyswarm/stacks/{stack}/rollback",
     "POST /pyswarm/stacks/{stack}/cancel",
+    "POST /pyswarm/stacks/{stack}/stop",
+    "POST /pyswarm/stacks/{stack}/start",
     "POST /pyswarm/stacks/{stack}/maintenance-on",
     "POST /pyswarm/stacks/{stack}/maintenance-off",
     "POST /pyswarm/stacks/{stack}/policy",

@@ -27,6 +27,7 @@ _OF_SERVICES = {
     "swarm_service_replicas_pending": "Tasks that wait for a node",
     "swarm_service_replicas_completed": "Tasks that have succeeded and are not restarted",
     "swarm_service_update_paused": "Whether an update or a rollback is paused",
+    "swarm_service_stopped": "Whether `pyswarm stop` has stopped the service",
 }
 _LABELS = ("service_name", "stack", "mode")
 
@@ -131,7 +132,7 @@ def _values(view: View, service: Service, counts: TaskCounts) -> tuple[int, ...]
         if main.cron is not None:
             desired = running + pending  # else a job that starts at each scrape would seem to be down all the time
     is_paused = service.update_status is not None and service.update_status.state in _PAUSED
-    return desired, running, pending, completed, is_paused
+    return desired, running, pending, completed, is_paused and not main.is_stopped, main.is_stopped
 
 
 def _completed_slots(view: View, service: Service) -> int:

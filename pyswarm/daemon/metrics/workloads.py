@@ -25,7 +25,7 @@ _OF_SERVICES = {
     "cron_overlaps": "Scheduled times in a row that found a run unfinished, and so were skipped or replaced it",
     "cron_last_success_timestamp_seconds": "When the last successful run ended; 0 if there is none",
     "cron_last_success_duration_seconds": "How long the last successful run took",
-    "cron_last_run_failed": "Whether a run has failed or timed out since the last success",
+    "cron_last_run_failed": "Whether a run has failed or timed out since the last success; 0 while the job is stopped",
     "autoscale_min_replicas": "The lower end of the range",
     "autoscale_max_replicas": "The upper end of the range",
     "autoscale_replicas": "The present number of replicas; 0 while the service is stopped",
@@ -76,7 +76,7 @@ def _of_cron(service: Service, status: CronStatus, now: int) -> _Values:
     yield "last_success_timestamp_seconds", success.ended_at / SECOND if success else 0
     if success is not None:
         yield "last_success_duration_seconds", (success.ended_at - success.started_at) / SECOND
-    yield "last_run_failed", status.recent_failure is not None
+    yield "last_run_failed", status.recent_failure is not None and not service.is_stopped
 
 
 def _of_autoscale(
@@ -84,6 +84,6 @@ def _of_autoscale(
 ) -> Iterator[tuple[str, Sequence[str], float]]:
     yield "autoscale_min_replicas", (), settings.minimum
     yield "autoscale_max_replicas", (), settings.maximum
-    yield "autoscale_replicas", (), replicas_of(service)
+    yield "autoscale_replicas", (), 0 if service.is_stopped else replicas_of(service)
     yield from (("autoscale_load", (load.metric,), load.value) for load in loads)
     yield from (("autoscale_target", (load.metric,), load.target) for load in idle_loads(settings, service.spec))

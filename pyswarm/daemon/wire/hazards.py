@@ -57,6 +57,7 @@ def read_proposal(view: View, body: object) -> Proposal:
         overlapping=fields.texts("Overlapping") if fields.has("Overlapping") else None,
         rebalanced=_service_names(view, fields.texts("Rebalanced")),
         starts_first=fields.flag("StartFirst"),
+        stopped=_service_names(view, fields.texts("Stopped")),
         promoted=_service_names(view, fields.texts("Promoted")),
         cancelled_stack=fields.text("CancelledStack"),
         deployment=_read_deployment(fields.child("Deployment")),

@@ -161,7 +161,7 @@ def _show_service(member: ReleasedService) -> api.ReleasedService:
         "Name": member.name,
         "Action": member.action,
         **omit_zero(OneShot=member.is_one_shot, NotReverted=member.spared, Conflict=member.conflict),
-        **omit_zero(Volumes=list(member.volumes)),
+        **omit_zero(Volumes=list(member.volumes), WasStopped=member.was_stopped),
         **omit_none(Plan=_show_plan(member)),
     }
 

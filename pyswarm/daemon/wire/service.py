@@ -112,7 +112,8 @@ def show_service(service: Service, *, defaults: bool = False) -> api.Service:
         **omit_none(Rebalance=show_rebalance(service.rebalance) if service.rebalance else None),
         **omit_zero(
             Error=service.error,
-            Blocked=service.wait_reason if is_blocked(service.wait_reason) else "",
+            Blocked=service.wait_reason if is_blocked(service.wait_reason) and not service.is_stopped else "",
+            Stopped=service.is_stopped,
         ),
     }
 

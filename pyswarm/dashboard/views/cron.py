@@ -8,7 +8,13 @@ from pyswarm.common import api
 from pyswarm.dashboard.views.parts import Cell, Column, Context, Tone, View, age, cell, facts, link, table
 from pyswarm.dashboard.views.tasks import FAILED, node_name
 
-_TONES: dict[str, Tone] = {"running": "busy", "succeeded": "good", "replaced": "idle", "skipped": "idle"}
+_TONES: dict[str, Tone] = {
+    "running": "busy",
+    "succeeded": "good",
+    "replaced": "idle",
+    "skipped": "idle",
+    "stopped": "idle",
+}
 """All other results are bad."""
 
 

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from pyswarm.client.formatting import natural_sort_key, short_image_name
-from pyswarm.client.texts.services import mode_and_replicas
+from pyswarm.client.texts.services import STOP_PHASES, mode_and_replicas
 from pyswarm.client.workloads import main_of
 from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster
@@ -92,6 +92,8 @@ def row_of(cluster: Cluster, service: api.Service) -> Row:
 
 def show_count(row: Row) -> View:
     """Return the cell with the number of running tasks, such as `2/3`; for an idle cron job, its last result."""
+    if row.status["Phase"] in STOP_PHASES:
+        return cell(row.status["Phase"], tone="idle")
     if is_between_runs(row.service):
         return cron_state(row.service["Cron"])
     counts = api.TaskCounts(

@@ -33,6 +33,7 @@ class _Stack:
     services: int
     running: int
     desired: int
+    has_stopped: bool
 
 
 def stacks_page(context: Context) -> View:
@@ -109,9 +110,12 @@ def _stacks(cluster: Cluster) -> dict[str, list[api.Service]]:
 
 def _count(cluster: Cluster, name: str, services: list[api.Service]) -> _Stack:
     counts = [cluster.status_of(service) for service in services]
-    return _Stack(name, len(services), sum(c["Running"] for c in counts), sum(c["Desired"] for c in counts))
+    running, desired = sum(c["Running"] for c in counts), sum(c["Desired"] for c in counts)
+    return _Stack(name, len(services), running, desired, any(service.get("Stopped") for service in services))
 
 
 def _show_count(stack: _Stack) -> View:
+    if stack.has_stopped and not stack.desired:
+        return cell("stopping" if stack.running else "stopped", tone="idle")
     tone: Tone = "good" if stack.running >= stack.desired else "busy" if stack.running else "bad"
     return cell(f"{stack.running}/{stack.desired}", tone=tone)

@@ -92,6 +92,17 @@ async def test_all_routes_refuse_lower_roles(gateway: RunningGateway, engine, pr
     assert [request for request in engine.asked if "_ping" not in request and "distribution" not in request] == []
 
 
+async def test_deployers_stop_and_start_a_stack_and_viewers_do_not(gateway: RunningGateway, pyswarm, tmp_path) -> None:
+    (tmp_path / "compose.yaml").write_text("services: {web: {image: busybox}}")
+    await pyswarm("stack", "deploy", "--detach=false", "-c", str(tmp_path / "compose.yaml"), "shop")
+    viewer = await gateway.session(await gateway.add_user("vic", "viewer:shop"))
+    deployer = await gateway.session(await gateway.add_user("ana", "deployer:shop"))
+    for verb in ("stop", "start"):
+        assert (await call(viewer, "POST", f"/pyswarm/stacks/shop/{verb}", {}))[0] == 403
+        assert (await call(deployer, "POST", f"/pyswarm/stacks/shop/{verb}", {}))[0] == 204
+        assert gateway.cluster.store.service_by_name("shop_web").is_stopped == (verb == "stop")
+
+
 async def all_reads(session: aiohttp.ClientSession, refs: list[str]) -> dict[str, tuple[int, str]]:
     query = "?stdout=1&since=1&specs=1&all=1&verbose=1&status=1&slots=1&insertDefaults=1&nodes=1"
     found = {}

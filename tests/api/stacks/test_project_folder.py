@@ -55,6 +55,24 @@ async def test_commands_take_short_names(pyswarm: PyswarmCli):
     assert (await pyswarm("service", "rm", "web")).lines == ["shop_web"]
 
 
+async def test_stopped_stack_shows_as_stopped_until_a_start_or_a_deployment(
+    pyswarm: PyswarmCli, cluster: MemoryCluster
+):
+    assert "shop_web: stopped" in (await pyswarm("stop")).stdout
+    assert running(cluster) == {}
+    assert (await pyswarm("ps", "--format", "{{.State}}")).lines == ["stopped"] * 2
+    assert "Stopped\n" in (await pyswarm("status")).stdout
+    assert (await pyswarm("explain")).lines == ["nothing needs attention"]
+    assert (await pyswarm("stack", "explain")).lines == ["stopped until `pyswarm start shop`: shop_db, shop_web"]
+    assert "stopped, by " in (await pyswarm("service", "history", "--since=1", "web")).stdout
+    assert "shop_web is stopped" in (await pyswarm("service", "scale", "web=1")).stderr
+    assert (await pyswarm("stack", "start", "shop", "db")).lines[0] == "Starting shop_db"
+    assert running(cluster).keys() == {"shop_db"}
+    assert "~ service shop_web: is stopped, and starts" in (await pyswarm.run(*PLAN)).lines
+    assert "Starting the stopped services: shop_web" in (await pyswarm(*DEPLOY)).lines
+    assert running(cluster).keys() == {"shop_db", "shop_web"}
+
+
 async def test_logs_are_those_of_the_named_services(pyswarm: PyswarmCli, cluster: MemoryCluster):
     for task in cluster.store.tasks():
         text = f"{task.service_name}\n".encode()

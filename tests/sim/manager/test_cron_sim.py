@@ -17,7 +17,7 @@ def test_no_time_starts_twice(seed: int) -> None:
 
 
 def test_the_simulation_has_all_results() -> None:
-    assert set(CronSimulation(0).run()) == set(CronResult)
+    assert set(CronSimulation(0).run()) == set(CronResult) - {CronResult.STOPPED}  # its jobs are in no stack
 
 
 def test_simulation_notices_a_time_that_starts_twice(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -10,6 +10,7 @@ from tests.support.cluster_sim.release_backup_run import ReleaseBackupSimulation
 from tests.support.cluster_sim.release_run import ReleaseSimulation
 from tests.support.cluster_sim.release_switch_run import SwitchSimulation
 from tests.support.cluster_sim.restart_run import RestartSimulation
+from tests.support.cluster_sim.stop_run import StopSimulation
 
 pytestmark = pytest.mark.slow
 
@@ -48,6 +49,12 @@ def test_clients_keep_a_ready_task_with_a_new_leader_after_each_entry(seed: int)
 def test_restarts_and_maintenance_keep_their_rules(seed: int) -> None:
     print(f"to repeat: CLUSTER_SEEDS={seed} pytest {__file__}")
     RestartSimulation(seed, restless=seed % 2 == 1).run()
+
+
+@pytest.mark.parametrize("seed", seeds("0-1"))
+def test_stops_and_starts_keep_their_rules(seed: int) -> None:
+    print(f"to repeat: CLUSTER_SEEDS={seed} pytest {__file__}")
+    StopSimulation(seed, restless=seed % 2 == 1).run()
 
 
 @pytest.mark.parametrize("seed", seeds("0-1"))

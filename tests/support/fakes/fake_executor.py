@@ -159,6 +159,9 @@ class FakeController:
     async def started(self) -> None:
         await self._started.wait()
 
+    def set_stop_reason(self, reason: str) -> None:
+        pass
+
     def mark_proved(self) -> None:
         pass
 

@@ -111,7 +111,7 @@ class GroupChange:
 
     @cached_property
     def _live_tasks(self) -> list[Task]:
-        if self.before is None or self.runs_once:
+        if self.before is None or self.before.is_stopped or self.runs_once:
             return []
         return list(filter(is_live, self.view.tasks_of_service(self.before.id)))
 

@@ -171,7 +171,9 @@ async def _read_large_body(request: web.Request) -> Fields:
 def _warnings(request: web.Request, release: Release, before: Mapping[str, Service]) -> Iterator[str]:
     specs = unpacked(release.specs).wanted
     for spec in (specs[member.name] for member in changed_services(release) if member.name in specs):
-        yield from warnings_about(request, spec, before.get(spec.name), Service(spec=spec))
+        current = before.get(spec.name)
+        stays_stopped = release.is_rollback and current is not None and current.is_stopped
+        yield from warnings_about(request, spec, current, Service(spec=spec, is_stopped=stays_stopped))
 
 
 def _shown(

@@ -17,6 +17,7 @@ from manager.control.spec_warnings import address_warnings, bypass_warnings, pro
 from manager.control.validation import validate_service_spec
 from manager.networks import ambiguous_names
 from manager.networks.fixed_addresses import check_fixed_addresses
+from manager.queries.stopped import start_command
 from manager.scheduler.unknown_keys import warnings_on
 from manager.storage.volumes import problems
 from manager.teams import policy
@@ -161,7 +162,9 @@ def warnings_about(request: web.Request, spec: ServiceSpec, before: Service | No
     )
     texts = (*of_cluster, *bypass_warnings(spec), *unlikely_values(spec), *autoscale_warnings(spec, before, after))
     known = _socket_notes(before.spec) if before is not None else ()
-    notes = (note for note in _socket_notes(spec) if note not in known)
+    notes = [note for note in _socket_notes(spec) if note not in known]
+    if after.is_stopped:
+        notes.append(f"WARNING: {spec.name} is stopped, and gets no task until you run `{start_command(after)}`")
     return [*warnings_on(spec.task), *(f"WARNING: {text}" for text in texts), *notes]
 
 

@@ -65,6 +65,8 @@ def steps(old: Service, new: Service, network_names: Mapping[str, str]) -> Itera
         status.message and status.state is not (old.update_status or UpdateStatus()).state
     ):
         yield Step("update", status.message)
+    if new.is_stopped != old.is_stopped:
+        yield Step("changed", ("stopped" if new.is_stopped else "started again") + _author(new))
     if new.error and new.error != old.error:
         yield Step("waiting", new.error)
     if new.wait_reason and new.wait_reason != old.wait_reason:

@@ -14,6 +14,7 @@ _RESULTS = {
     CronResult.SUCCEEDED: "succeeded",
     CronResult.FAILED: "failed",
     CronResult.TIMED_OUT: "timed out",
+    CronResult.STOPPED: "was stopped with its service",
     CronResult.REPLACED: "was replaced by the next run",
 }
 

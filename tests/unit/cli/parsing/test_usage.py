@@ -13,7 +13,7 @@ def flags_of(verb: str) -> set[str]:
 
 @pytest.mark.parametrize(
     ("typed", "meant"),
-    [("servce", "service"), ("inti", "init"), ("jion", "join"), ("nodes", "node"), ("create", None), ("stop", None)],
+    [("servce", "service"), ("inti", "init"), ("jion", "join"), ("nodes", "node"), ("create", None), ("stpo", "stop")],
 )
 def test_mistyped_command_suggests_a_similar_one(typed, meant):
     assert closest(typed, COMMANDS) == meant

@@ -17,6 +17,7 @@ from core.model import (
     UpdateStatus,
 )
 from core.settings.labels import STACK
+from manager.control.releases.stopping import stop_services
 from manager.diagnosis.counts import count_tasks
 from pyswarm.daemon.metrics.cluster import LeaderCollector, total_metrics
 from pyswarm.daemon.task_lookup import running_tasks
@@ -131,3 +132,12 @@ def test_paused_update_is_exported():
     service = cluster.deploy(spec(0))
     cluster.write(lambda tx: tx.update(replace(tx.service(service.id), update_status=UpdateStatus(UpdateState.PAUSED))))
     assert of_service(cluster) == {"paused": 1}
+
+
+def test_stopped_service_desires_no_task():
+    cluster = VolumeCluster()
+    cluster.deploy(replace(using(), labels={STACK: "shop"}))
+    cluster.write(lambda tx: stop_services(tx, "shop", (), "ann", cluster.now))
+    cluster.settle()
+    cluster.follow()
+    assert of_service(cluster) == {"stopped": 1}

@@ -109,6 +109,7 @@ async def test_each_manager_exports_totals_and_only_a_confirmed_leader_those_of_
         f"swarm_service_replicas_pending{web}": 0,
         f"swarm_service_replicas_completed{web}": 0,
         f"swarm_service_update_paused{web}": 0,
+        f"swarm_service_stopped{web}": 0,
     }
 
     cluster.error = Unavailable("no quorum")

@@ -25,10 +25,13 @@ from core.model import (
     Volume,
     VolumeAction,
     VolumeCopy,
+    VolumeJobKind,
 )
 from core.model import VolumeJobKind as Job
-from core.settings.volumes import HOMES, MOVE_ON_DRAIN
+from core.settings.labels import STACK
+from core.settings.volumes import BACKUP_BEFORE, HOMES, MOVE_ON_DRAIN
 from manager.control import secrets_and_configs
+from manager.control.releases.stopping import stop_services
 from manager.storage.volumes import commands, problems
 from manager.storage.volumes.orders import orders_for
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
@@ -426,3 +429,15 @@ def test_removed_standby_node_is_named_by_its_hostname(cluster):
     cluster.write(lambda tx: tx.delete(Node, place))
     cluster.settle()
     assert f"host-{place} is down, drained or removed" in cluster.problems(db)
+
+
+def test_backup_of_a_stopped_service_needs_no_task_for_its_command():
+    cluster = VolumeCluster()
+    cluster.add_target()
+    cluster.deploy(replace(using(mount(backup="offsite every=1h", backup_before="dump")), labels={STACK: "shop"}))
+    cluster.command(VolumeAction.BACKUP)
+    assert [BACKUP_BEFORE in job.labels for _, job in cluster.jobs(VolumeJobKind.BACKUP)] == [True]
+    cluster.write(lambda tx: stop_services(tx, "shop", (), "ann", cluster.now))
+    cluster.settle()
+    cluster.follow()
+    assert [BACKUP_BEFORE in job.labels for _, job in cluster.jobs(VolumeJobKind.BACKUP)] == [False]

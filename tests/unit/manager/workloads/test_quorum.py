@@ -26,10 +26,12 @@ from core.model import (
     VolumeAction,
     VolumeJobKind,
 )
+from core.settings.labels import STACK
 from core.settings.quorum import LABEL
 from core.settings.releases import State
 from core.settings.volumes import BACKUP
 from manager.control.nodes import update_node
+from manager.control.releases.stopping import start_services, stop_services
 from manager.diagnosis import Code, Phase, Severity, of_service, status_of
 from manager.diagnosis.risks import risks_of
 from manager.hazards.judge import hazards_of
@@ -441,3 +443,16 @@ def test_revert_ends_with_the_reason_if_the_quorum_needs_an_updated_member():
     assert failed.state == State.FAILED
     assert NEEDED in failed.revert_cause.message
     assert versions_after_return(cluster) == ["V=1"] * 3
+
+
+def test_all_members_stop_without_an_alarm_and_start_at_their_data():
+    cluster = Members(replace(database(), labels={LABEL: "2", STACK: "shop"}))
+    homes = [cluster.member(slot).node_id for slot in (1, 2, 3)]
+    cluster.write(lambda tx: stop_services(tx, "shop", (), "ann", cluster.now))
+    cluster.settle()
+    cluster.follow()
+    assert (cluster.live(cluster.db.id), cluster.findings()) == ([], [])
+    assert not any(risk.is_problem for risk in cluster.risks(Code.OUTAGE))
+    cluster.write(lambda tx: start_services(tx, "shop", (), "ann", cluster.new_id, cluster.now))
+    cluster.settle()
+    assert [cluster.member(slot).node_id for slot in (1, 2, 3)] == homes

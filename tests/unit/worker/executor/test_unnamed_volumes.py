@@ -5,6 +5,7 @@ import io
 import os
 import tarfile
 import time
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,7 @@ import pytest
 from core.clock import SECOND, WallClock
 from core.model import ContainerSpec, Task, TaskSpec
 from core.settings.ready import START_PERIOD
+from core.settings.stops import StopReason
 from worker.executor.containers import Container, UnnamedFolders
 from worker.executor.unnamed_volumes import KEEP_TIME, UnnamedVolumes
 from worker.volumes.disk import Disk
@@ -131,3 +133,9 @@ async def test_next_daemon_knows_the_written_volume_at_once(node):
         await reported.wait()
     (volume,) = Disk(await node.folder()).unnamed().values()
     assert (volume.target, volume.is_written) == ("/data", True)
+
+
+async def test_data_of_a_stopped_service_does_not_expire(node):
+    await node.end(replace(await node.start_and_write("db:1"), stop_reason=StopReason.SERVICE_STOPPED))
+    (copy,) = await node.storage.on_disk(Disk.copies)
+    assert not is_obsolete(copy, None, 0, copy.at + 2 * KEEP_TIME)

@@ -25,8 +25,10 @@ from core.model.routes import Route
 from core.model.traffic import RouteCounts
 from core.settings import canary
 from core.settings.autoscale import Hold
+from core.settings.labels import STACK
 from core.settings.routes import route_labels
 from manager.control import services
+from manager.control.releases.stopping import start_services, stop_services
 from manager.diagnosis import Finding, Severity
 from manager.queries.ingress_network import create_ingress_network
 from manager.routing.router_commands import update_router
@@ -308,3 +310,15 @@ def test_stored_labels_that_cannot_work_change_nothing_and_are_reported(labels: 
     assert web.run(90, cpus=1) == [1]
     assert web.finding.severity is Severity.WARNING
     assert reason in web.finding.message
+
+
+def test_stopped_service_keeps_its_replicas_for_the_start() -> None:
+    web = Web(web_spec(labels=LABELS | {STACK: "shop"}))
+    cluster = web.cluster
+    web.run(150, cpus=1)
+    cluster.write(lambda tx: stop_services(tx, "shop", (), "ann", cluster.now))
+    assert web.run(200) == [4]
+    assert [status.hold for status in cluster.readings.status([web.id])] == ["stopped"]
+    cluster.write(lambda tx: start_services(tx, "shop", (), "ann", cluster.new_id, cluster.now))
+    web.run(10)
+    assert len(cluster.running(web.id)) == 4

@@ -1,0 +1,115 @@
+"""Stops and starts the services of a stack. The leader keeps the order, whether or not a client waits."""
+
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+
+from core.clock import SECOND
+from core.levels import LEVEL_0_6
+from core.settings.ready import START_PERIOD
+from core.units import format_duration
+from pyswarm.client.connection import Client
+from pyswarm.client.deployment.explanations import ttl_notes
+from pyswarm.client.deployment.options import DeployOptions
+from pyswarm.client.deployment.outcome import await_outcome
+from pyswarm.client.deployment.releases import NOTHING_CHANGED, path_of
+from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.deployment.restart import lost_volumes
+from pyswarm.client.deployment.service_waiting import report_schedules
+from pyswarm.client.deployment.statuses import with_statuses
+from pyswarm.client.deployment.waiting import conclude
+from pyswarm.client.errors import OperationFailed
+from pyswarm.client.failover import Effect
+from pyswarm.client.hazards import check_change
+from pyswarm.client.lookups import objects_of, services_by_name, specs_of
+from pyswarm.client.progress.report import Line
+from pyswarm.client.retry import INTERVAL, across_restarts
+from pyswarm.client.texts.services import STOP_PHASES
+
+
+def stop_stack(client: Client, stack: str, names: Sequence[str], options: DeployOptions, reporter: Reporter) -> None:
+    """Stop the services `names`, or all. Raise OperationFailed if their tasks do not end within the timeout."""
+    _require_level(client, reporter)
+    specs = [spec for name, spec in specs_of(services_by_name(client, stack)).items() if not names or name in names]
+    check_change(client, {"Stopped": [spec["Name"] for spec in specs]}, reporter.warn_once)
+    for warning in lost_volumes([spec for spec in specs if START_PERIOD not in spec["Labels"]]):
+        reporter.warn(warning)
+    _send(client, stack, "stop", names, reporter)
+    reporter.info(f"Stopping {', '.join(names) or stack}")
+    if options.wait:
+        with _interruptible(stack, reporter):
+            _await_stop(client, stack, options.timeout, reporter)
+    for note in ttl_notes(client, stack):
+        reporter.warn(note)
+
+
+def start_stack(client: Client, stack: str, names: Sequence[str], options: DeployOptions, reporter: Reporter) -> None:
+    """Start the services `names` with their dependencies, or all. Raise OperationFailed if they do not come up."""
+    _require_level(client, reporter)
+    before = _stop_phases(client, stack, reporter)
+    _send(client, stack, "start", names, reporter)
+    started = sorted(before.keys() - _stop_phases(client, stack, reporter).keys())
+    reporter.info(f"Starting {', '.join(started)}" if started else f"Not stopped: {', '.join(names) or stack}")
+    if not options.wait:
+        return
+    services = services_by_name(client, stack)
+    awaited = started or list(names or services)
+    with _interruptible(stack, reporter):
+        found = await_outcome(client, stack, awaited, options.timeout, reporter)
+    if started:
+        reporter.status(f"Started {', '.join(names) or stack}")
+    conclude(stack, found, reporter)
+    report_schedules((service for name, service in services.items() if name in started), reporter)
+
+
+def _require_level(client: Client, reporter: Reporter) -> None:
+    cluster = across_restarts(lambda: client.get("/swarm"), NOTHING_CHANGED, reporter.warn)
+    if cluster.get("FeatureLevel", 0) < LEVEL_0_6:
+        raise OperationFailed(
+            "`stop` and `start` need version 0.6.0 on all managers: run `pyswarm node upgrade`, or use `pyswarm "
+            "service scale`"
+        )
+
+
+def _send(client: Client, stack: str, call: str, names: Sequence[str], reporter: Reporter) -> None:
+    def post() -> None:
+        client.post(path_of(stack, call), {"Services": names}, effect=Effect.GUARDED_CHANGE)
+
+    across_restarts(post, _advice(stack), reporter.warn)
+
+
+def _await_stop(client: Client, stack: str, timeout: int | None, reporter: Reporter) -> None:
+    show = reporter.start_progress()
+    begin = time.monotonic()
+    if timeout:
+        client.limit.start_countdown()
+    while True:
+        phases = _stop_phases(client, stack, reporter)
+        show([Line(name, phase) for name, phase in phases.items()])
+        late = ", ".join(name for name, phase in phases.items() if phase == "stopping")
+        if not late:
+            return
+        if timeout and time.monotonic() - begin > timeout / SECOND:
+            raise OperationFailed(f"still stopping after {format_duration(timeout)}: {late}. {_advice(stack)}")
+        time.sleep(INTERVAL)
+
+
+def _stop_phases(client: Client, stack: str, reporter: Reporter) -> dict[str, str]:
+    """Return the phase of each service that is stopping or stopped, by name."""
+    found = across_restarts(
+        lambda: with_statuses(client, objects_of(client, "services", stack), stack), _advice(stack), reporter.warn
+    )
+    return {name: status["Phase"] for name, (_, status) in sorted(found.items()) if status["Phase"] in STOP_PHASES}
+
+
+@contextmanager
+def _interruptible(stack: str, reporter: Reporter) -> Iterator[None]:
+    try:
+        yield
+    except KeyboardInterrupt:
+        reporter.info(f"The change continues in the cluster. {_advice(stack)}")
+        raise
+
+
+def _advice(stack: str) -> str:
+    return f"Check it with `pyswarm ps {stack}`."

@@ -35,7 +35,7 @@ _REFUSED_VALUES = (
     ("a negative size, such as `mem_limit: -1`", "for no limit, write 0 or leave the key out"),
     ("`{{` in `hostname` or in a mount, unless it is a valid template", "the cluster expands templates there"),
     ("two services whose names differ only in case, or in `.` and `-`", "they would have one name in the cluster"),
-    ("an alias or a service's name that is no host name, such as `*.example.com` or `.base`", "the cluster's DNS "
+    ("an alias or a service's name that is not a host name, such as `*.example.com` or `.base`", "the cluster's DNS "
      "could not serve it"),
     ("a secret or config that is empty or a folder, or has 500 KiB (secret) or 1,000 KiB (config)", "as in Swarm, "
      "each is one file in the managers' store. Mount other data as a volume"),

@@ -107,9 +107,9 @@ class LabReader(Reader):
             host.run("docker", "tag", "patroni-base", "debian:13-slim")
 
     def _try_old_database(self) -> None:
-        self.do("pyswarm service scale shop_web=2")
+        self.do("pyswarm start web")
         self.repeat(f"curl -s https://{DOMAIN} | grep '3 orders'")
-        self.do("pyswarm service scale shop_web=0")
+        self.do("pyswarm stop web")
 
     def _lose_each_server_and_then_rows(self) -> None:
         """Show that the repaired database survives each power cut, and that no member can be restored alone."""

@@ -5,7 +5,7 @@ from dataclasses import replace
 from posixpath import normpath
 
 from core.levels import LEVEL_0_6
-from core.model import Service, ServiceSpec, Task
+from core.model import MountType, Service, ServiceSpec, Task
 from core.settings.hazards import HazardCode, on_unnamed_volume
 from core.settings.service import settings_of
 from manager.hazards.departures import reasons_to_leave
@@ -47,10 +47,30 @@ def left_on_node(view: View, proposal: Proposal) -> Iterator[Hazard]:
 def deleted(view: View, proposal: Proposal) -> Iterator[Hazard]:
     """Yield a hazard for each volume of an image that is deleted with a task, as in Swarm."""
     stopped = [name for name, spec in proposal.specs.items() if spec.replicas == 0]
-    for service in services_named(view, [*proposal.removed, *proposal.stopped, *stopped]):
+    for service in services_named(view, [*proposal.removed, *stopped]):
         yield from _deleted_with(view, service, proposal.specs.get(service.spec.name, service.spec))
     for service, spec in _replaced(view, proposal):
         yield from _deleted_with(view, service, spec)
+    for service in services_named(view, proposal.stopped):
+        yield from _deleted_by_stop(view, service)
+
+
+def _deleted_by_stop(view: View, service: Service) -> Iterator[Hazard]:
+    """Yield a refusal if the service's tasks would lose data, which `stop` promises to keep."""
+    paths: set[str] = set()
+    for task in running_tasks(view, service):
+        if not _keeps_data(view, task) and task.job_iteration is None:
+            declared = task.status.container.image_volumes if task.status.container else ()
+            paths |= set(map(normpath, declared)) - mount_targets(service)
+            volumes = (mount for mount in task.spec.container.mounts if mount.type is MountType.VOLUME)
+            paths |= {mount.target for mount in volumes if not (mount.source or mount.read_only)}
+    if paths and not is_sidecar(service):
+        name = service.spec.name
+        message = f"a stop would delete the data of {name} in {', '.join(sorted(paths))}, whose volume has no name"
+        advice = (
+            f"Save it with `pyswarm cp`, and mount a named volume. To lose it, run `pyswarm service scale {name}=0`"
+        )
+        yield Hazard(HazardCode.UNNAMED_VOLUME, message, refusal=advice)
 
 
 def _replaced(view: View, proposal: Proposal) -> Iterator[tuple[Service, ServiceSpec]]:

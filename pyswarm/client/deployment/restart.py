@@ -37,7 +37,7 @@ def restart_stack(client: Client, stack: str, names: Sequence[str], options: Dep
     plans = new_plans(tried, options)
     unannounced = announce(specs, replaced, running_tasks(client, stack, before), plans, reporter)
     warn_of_data(client, replaced, plans, unannounced, reporter)
-    for warning in () if options.has_plans else lost_volumes(replaced):
+    for warning in () if options.has_plans else _lost_volumes(replaced):
         reporter.warn(warning)
     release = submit(client, stack, "releases", request, reporter)["Release"]
     for line in (heading(release), *plan_lines(release)):
@@ -45,7 +45,7 @@ def restart_stack(client: Client, stack: str, names: Sequence[str], options: Dep
     ReleaseWait(client, stack, before, options, reporter).run(release)
 
 
-def lost_volumes(specs: Sequence[api.ServiceSpec]) -> Iterator[str]:
+def _lost_volumes(specs: Sequence[api.ServiceSpec]) -> Iterator[str]:
     """Yield a warning for each mount of a volume without a name. Compose would keep its data."""
     for spec in specs:
         for mount in mounts_of(spec):

@@ -6,7 +6,6 @@ from contextlib import contextmanager
 
 from core.clock import SECOND
 from core.levels import LEVEL_0_6
-from core.settings.ready import START_PERIOD
 from core.units import format_duration
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.explanations import ttl_notes
@@ -14,14 +13,13 @@ from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.outcome import await_outcome
 from pyswarm.client.deployment.releases import NOTHING_CHANGED, path_of
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.deployment.restart import lost_volumes
 from pyswarm.client.deployment.service_waiting import report_schedules
 from pyswarm.client.deployment.statuses import with_statuses
 from pyswarm.client.deployment.waiting import conclude
 from pyswarm.client.errors import OperationFailed
 from pyswarm.client.failover import Effect
 from pyswarm.client.hazards import check_change
-from pyswarm.client.lookups import objects_of, services_by_name, specs_of
+from pyswarm.client.lookups import objects_of, services_by_name
 from pyswarm.client.progress.report import Line
 from pyswarm.client.retry import INTERVAL, across_restarts
 from pyswarm.client.texts.services import STOP_PHASES
@@ -30,10 +28,7 @@ from pyswarm.client.texts.services import STOP_PHASES
 def stop_stack(client: Client, stack: str, names: Sequence[str], options: DeployOptions, reporter: Reporter) -> None:
     """Stop the services `names`, or all. Raise OperationFailed if their tasks do not end within the timeout."""
     _require_level(client, reporter)
-    specs = [spec for name, spec in specs_of(services_by_name(client, stack)).items() if not names or name in names]
-    check_change(client, {"Stopped": [spec["Name"] for spec in specs]}, reporter.warn_once)
-    for warning in lost_volumes([spec for spec in specs if START_PERIOD not in spec["Labels"]]):
-        reporter.warn(warning)
+    check_change(client, {"Stopped": list(names or services_by_name(client, stack))}, reporter.warn_once)
     _send(client, stack, "stop", names, reporter)
     reporter.info(f"Stopping {', '.join(names) or stack}")
     if options.wait:

@@ -55,6 +55,14 @@ async def test_commands_take_short_names(pyswarm: PyswarmCli):
     assert (await pyswarm("service", "rm", "web")).lines == ["shop_web"]
 
 
+@pytest.mark.parametrize("policy", ["safe", "swarm"])
+async def test_stop_is_refused_if_it_would_delete_an_unnamed_volume(pyswarm: PyswarmCli, cluster, policy: str):
+    write(db={"volumes": ["/data"]})
+    await pyswarm(*DEPLOY, f"--release-policy={policy}", "--detach=false")
+    is_refused = "would delete the data of shop_db in /data" in (await pyswarm.run("stop")).stderr
+    assert (is_refused, len(running(cluster))) == ((True, 2) if policy == "swarm" else (False, 0))
+
+
 async def test_stopped_stack_shows_as_stopped_until_a_start_or_a_deployment(
     pyswarm: PyswarmCli, cluster: MemoryCluster
 ):

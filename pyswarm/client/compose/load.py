@@ -14,7 +14,7 @@ from pyswarm.client.compose.environment import Resolver
 from pyswarm.client.compose.names import service_name
 from pyswarm.client.compose.project import Project, Source, find_project
 from pyswarm.client.compose.reader import SECTIONS, Reader, shown
-from pyswarm.client.compose.routes import secrets_of_routes
+from pyswarm.client.compose.routes import pages_of_routes, secrets_of_routes
 from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.sidecars import Attached, find_sidecars
 from pyswarm.client.compose.start_order import add_linked_services, in_start_order, settle_dependencies
@@ -188,8 +188,8 @@ def _remove_unused_without_data(stack: Stack) -> Iterator[str]:
     users = [user for service in stack.services.values() for user in (service, service.get("build", {}))]
     for section in ("secrets", "configs") if users else ():
         used = {reference.get("source") for user in users for reference in user.get(section, ())}
-        if section == "secrets":
-            used.update(*map(secrets_of_routes, stack.services.values()))
+        of_routes = secrets_of_routes if section == "secrets" else pages_of_routes
+        used.update(*map(of_routes, stack.services.values()))
         definitions: dict[str, Table] = getattr(stack, section)
         for name in [name for name in definitions if name not in used]:
             item = definitions[name]

@@ -1,4 +1,4 @@
-"""All times that depend on the size of the cluster. Clusters of every size use the same algorithms.
+"""The default times, and those that depend on the cluster's size. Clusters of every size use the same algorithms.
 
 `timing` returns the leader's times. The leader sends two of them to the agents, and `AgentTiming` derives the agents'
 other times from these two. docs/internals/scaling.md has a table.
@@ -8,6 +8,8 @@ from typing import NamedTuple
 
 from core.clock import MILLISECOND, SECOND
 
+RESTART_DELAY = 5 * SECOND
+STOP_GRACE_PERIOD = 10 * SECOND
 MISSED_HEARTBEATS = 3
 """The number of missed heartbeats after which a node counts as down."""
 NODE_GRACE_PERIOD = 20 * SECOND

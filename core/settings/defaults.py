@@ -3,7 +3,6 @@
 from dataclasses import replace
 from typing import TypeVar
 
-from core.clock import SECOND
 from core.model import (
     BindOptions,
     ContainerSpec,
@@ -20,9 +19,8 @@ from core.model import (
     TmpfsOptions,
     VolumeOptions,
 )
+from core.timing import RESTART_DELAY, STOP_GRACE_PERIOD
 
-RESTART_DELAY = 5 * SECOND
-STOP_GRACE_PERIOD = 10 * SECOND
 _TMPFS_MODE = 0o1777
 
 T = TypeVar("T")

@@ -10,8 +10,9 @@ from itertools import pairwise
 from core.clock import SECOND
 from core.ids import IdSource
 from core.model import NodeState, RestartCondition, RestartPolicy, Service, Task, TaskState
-from core.settings.defaults import RESTART_DELAY, grace_period
+from core.settings.defaults import grace_period
 from core.settings.stops import StopReason
+from core.timing import RESTART_DELAY
 from manager.orchestrator.retries import backoff_end, is_excused
 from manager.queries.clients import drain_timeout_of
 from manager.queries.nodes import is_lost

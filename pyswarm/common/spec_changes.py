@@ -11,6 +11,7 @@ from core.settings.routes import settings_of, valid_routes, without_routes
 from core.settings.run_options import OPTIONS, Kind
 from core.settings.volumes import PREFIX, FromImage, own_labels
 from core.settings.volumes import settings_of as volume_settings
+from core.timing import RESTART_DELAY, STOP_GRACE_PERIOD
 from core.units import format_duration, format_size
 from pyswarm.common import api
 from pyswarm.common.references import ID_KEY, LIST_KEY, NAME_KEY, file_references
@@ -26,7 +27,13 @@ _UPDATE = {"FailureAction": "pause", "Order": "stop-first"}
 _FIRST_ROUTE = "Reachable by the router"
 """A first route replaces the tasks that have no address in the ingress network."""
 _RESTARTING = ("TaskTemplate.", "EndpointSpec.Ports", _FIRST_ROUTE)
-_WITHOUT_RESTART = ("TaskTemplate.Placement.", "TaskTemplate.RestartPolicy.")
+_CONSTRAINTS = "TaskTemplate.Placement.Constraints"
+_TASK_DEFAULTS = {
+    "TaskTemplate.RestartPolicy.Condition": "any",
+    "TaskTemplate.RestartPolicy.Delay": RESTART_DELAY,
+    "TaskTemplate.ContainerSpec.StopGracePeriod": STOP_GRACE_PERIOD,
+}
+"""Stating such a value, or leaving it out, restarts no task."""
 _DURATIONS = {"Delay", "Monitor", "Window", "Interval", "Timeout", "StartPeriod", "StartInterval", "StopGracePeriod"}
 _SIZES = {option.field for option in OPTIONS if option.kind is Kind.SIZE}
 _BUILD = re.compile(r"(pyswarm\.invalid/[^@\"]+@sha256:[0-9a-f]{12})[0-9a-f]{52}")
@@ -52,13 +59,14 @@ class FieldChange(NamedTuple):
 
     @property
     def restarts_tasks(self) -> bool:
-        return self.field.startswith(_RESTARTING) and not self.field.startswith(_WITHOUT_RESTART)
+        defaults = (None, _TASK_DEFAULTS.get(self.field))
+        if self.before in defaults and self.after in defaults:
+            return False
+        return self.field.startswith(_RESTARTING) and self.field != _CONSTRAINTS
 
     @property
     def adds_constraints(self) -> bool:
-        return self.field == "TaskTemplate.Placement.Constraints" and bool(
-            set(_items(self.after)) - set(_items(self.before))
-        )
+        return self.field == _CONSTRAINTS and bool(set(_items(self.after)) - set(_items(self.before)))
 
     @property
     def is_private(self) -> bool:

@@ -19,8 +19,8 @@ from core.model import (
     UpdateOrder,
     UpdateStatus,
 )
-from core.settings.defaults import RESTART_DELAY, STOP_GRACE_PERIOD
 from core.settings.service import settings_of
+from core.timing import RESTART_DELAY, STOP_GRACE_PERIOD
 from manager.control import TaskCounts
 from manager.orchestrator.restart import policy_of
 from manager.orchestrator.start_conditions import is_blocked

@@ -8,7 +8,7 @@ import pytest
 
 from core.clock import SECOND
 from core.model import NetworkAddress, ResourceRequirements, Resources, Shortage, TaskState, TaskStatus
-from core.settings.defaults import STOP_GRACE_PERIOD
+from core.timing import STOP_GRACE_PERIOD
 from tests.support.data.tasks import make_task
 from tests.support.fakes.clock import ManualClock
 from tests.support.fakes.fake_executor import FakeExecutor, Script

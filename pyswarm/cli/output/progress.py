@@ -9,7 +9,7 @@ import click
 
 from core.text import printable
 from pyswarm.cli.output.printing import print_once, print_text
-from pyswarm.client.progress.report import WARNING, Line
+from pyswarm.client.progress.report import WAITING, WARNING, Line
 
 _BAR = 50
 _UP, _CLEAR_DOWN = "\x1b[{}A", "\x1b[J"
@@ -52,7 +52,7 @@ class Bars:
             filled = _BAR * line.progress // line.total if line.total else _BAR
             bar = f"[{'=' * filled}>{' ' * (_BAR - filled)}]"
             text = f"{text} {bar}" if len(text) + len(bar) < self._width else text
-        return text if line.label == WARNING else text[: self._width - 1]
+        return text if line.label in (WARNING, WAITING) else text[: self._width - 1]
 
 
 def _text(line: Line) -> str:

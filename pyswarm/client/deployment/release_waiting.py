@@ -205,7 +205,7 @@ class ReleaseWait:
             detail.line(service, status, time.monotonic())
             if "Switched" in item or "SecondWatch" in item:
                 errors = [one_line(slot["Error"]) for slot in status.get("Slots", ()) if "Error" in slot]
-                texts[detail.name] = ": ".join([progress_of(item), *errors[:1]])
+                texts[detail.name] = "; a new task: ".join([progress_of(item), *errors[:1]])
             elif not detail.done and not detail.error:  # only the leader decides on success and failure
                 texts[detail.name] = detail.text
         return texts

@@ -18,8 +18,8 @@ because a slow machine also polls more slowly."""
 OVERALL, JOB = "overall progress", "job progress"
 """The labels of the lines that count a service's tasks."""
 VERIFY = "verify"
-WARNING = "warning"
-"""The label of a line that is never cut, because it may end with the commands that help."""
+WARNING, WAITING = "warning", "waiting"
+"""The labels of a problem and of a slow start. Their lines are never cut, because they may end with commands."""
 _ERROR_WIDTH = 75
 
 

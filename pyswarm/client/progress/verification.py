@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from pyswarm.client.progress.report import VERIFY, WARNING, Line, Report
+from pyswarm.client.progress.report import VERIFY, WAITING, WARNING, Line, Report
 from pyswarm.client.texts.findings import ADVISORIES, ERROR, NOTE, VOLUME, causes_in, lines_of
 from pyswarm.common import api
 
@@ -122,6 +122,9 @@ class Verification:
 
     def _lines_of(self, finding: api.Finding, prefix: str, before: Mapping[_Key, str]) -> Iterator[Line]:
         """Yield the lines of one problem. `before` has the texts that logs have got for the last display."""
+        label = WAITING if _may_only_need_time(finding) else WARNING
+        if label == WAITING and finding["Kind"] == "not-ready":
+            finding = {**finding, "Details": []}  # the log of a server that starts; a failure shows it
         message, *rest = lines_of(finding)
         output_key = _without_numbers(message), True
         for position, text in enumerate([message if finding["Kind"] == VOLUME else prefix + message, *rest]):
@@ -134,7 +137,7 @@ class Verification:
             else:
                 key = _without_numbers(text), False
                 logged = self._first_texts.setdefault(key, before.get(key, logged))
-            yield Line(WARNING, text, logged=logged, is_detail=position > 0)
+            yield Line(label, text, logged=logged, is_detail=position > 0)
 
     def _refresh(self, has_ended: bool, now: float) -> None:
         is_final = has_ended and not self.is_undecided
@@ -142,6 +145,13 @@ class Verification:
         if has_ended != self._had_ended or (not is_final and now - self._read_at >= period):
             self.findings, self._read_at = self.read(), now
         self._had_ended = has_ended
+
+
+def _may_only_need_time(finding: api.Finding) -> bool:
+    """Return whether a service that works can have this finding while it starts slowly."""
+    if finding["Severity"] == ERROR:
+        return False
+    return finding["Kind"] in ("placement", "starting", "not-ready") or bool(finding.get("Undecided"))
 
 
 def _without_numbers(text: str) -> str:

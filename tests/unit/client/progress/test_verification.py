@@ -2,6 +2,8 @@
 
 from typing import Any
 
+import pytest
+
 from pyswarm.cli.output.progress import PlainLines
 from pyswarm.client.progress.report import VERIFY, Line, Report
 from pyswarm.client.progress.verification import Verification, url_lines
@@ -97,10 +99,25 @@ def log_of(kind: str, severity: str, seconds: int) -> list[str]:
     return [" ".join(line.split()[1:]) for line in written.splitlines()]
 
 
-def test_slow_start_gives_one_late_warning_with_its_output():
+def test_slow_start_is_explained_once_and_without_its_output():
     assert log_of("not-ready", "warning", 30) == []
-    message, *output, remedy = log_of("not-ready", "warning", 90)
-    assert (message, len(output), remedy) == ("after 32s", 5, "look")
+    assert log_of("not-ready", "warning", 90) == ["after 32s", "look"]
+    assert log_of("not-ready", "error", 90) == ["after 2s", "| step", "| step x", "look"]
+
+
+@pytest.mark.parametrize(
+    ("kind", "severity", "is_undecided", "label"),
+    [
+        ("placement", "warning", False, "waiting"),
+        ("placement", "error", False, "warning"),
+        ("not-listening", "warning", True, "waiting"),
+        ("not-listening", "warning", False, "warning"),
+        ("failures", "error", True, "warning"),
+    ],
+)
+def test_finding_is_a_warning_unless_time_may_resolve_it(kind: str, severity: str, is_undecided: bool, label: str):
+    finding = {"Kind": kind, "Severity": severity, "Message": "text", "Undecided": is_undecided}
+    assert [line.label for line in Verification.of([finding]).shown(is_up=False)] == [label]
 
 
 def test_log_gets_no_single_lines_of_growing_output():

@@ -25,6 +25,7 @@ from pyswarm.client.deployment.stack_images import prepare_services
 from pyswarm.client.lookups import network_names, objects_of, services_by_name, specs_of
 from pyswarm.client.stopping import is_job, resumed
 from pyswarm.client.texts.canary import planned_steps
+from pyswarm.client.texts.compose_keys import key_lines
 from pyswarm.client.texts.plans import plan_lines, plans_of
 from pyswarm.client.texts.releases import backup_notes, started_services, ttl_note
 from pyswarm.client.texts.workloads import planned_effect, planned_role
@@ -144,6 +145,7 @@ def _services(
         newer = [f"{noun} {item}: newer data" for noun, item in other_versions(current, service)]
         found = changes(current, service, networks)
         yield from lines_for(current, service, specs, found, newer, show_values)
+        yield from (f"    {line}" for line in key_lines(found))
         if not (found or newer) and existing[service["Name"]].get("UpdateStatus", {}).get("State") in _PAUSED:
             yield f"~ service {service['Name']}: resumes its paused update, which replaces more tasks"
         if newer or any(change.restarts_tasks for change in found):

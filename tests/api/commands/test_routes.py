@@ -132,9 +132,11 @@ async def test_plan_shows_routes_and_whether_they_restart_tasks(stacks: Stacks) 
         "~ service shop_one: restarts its tasks",
         "    Reachable by the router: (none) -> true",
         '    Route a.test/: (none) -> "port=1"',
+        "    compose keys: x-routes",
         "~ service shop_two: restarts no task",
         '    Route a.test/: "port=1" -> (none)',
         '    Route b.test/: "port=1" -> "port=2"',
+        "    compose keys: x-routes",
     ]
 
 

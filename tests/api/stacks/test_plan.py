@@ -1,5 +1,6 @@
 """`stack plan`, and `stack deploy` for a stack that is already deployed."""
 
+import json
 from pathlib import Path
 
 import pytest
@@ -7,6 +8,7 @@ import pytest
 from core.model import TaskState
 from tests.api.stacks.deployments import copy_files, two_clusters
 from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.data.spec_fields import put
 from tests.support.memory.memory_cluster import MemoryCluster
 
 
@@ -89,3 +91,63 @@ async def test_new_secret_data_and_new_environment_cause_a_single_service_update
         after = store.service_by_name("s_web")
         assert (after.previous_spec, after.spec_version) == (before.spec, before.spec_version + 1)
         assert (await stack("deploy", "green", "third", "--detach")).exit == 0, "deployments must work during an update"
+
+
+CHANGED_KEYS = {
+    "blkio_config.device_read_bps": [{"path": "/dev/sda", "rate": 1}],
+    "blkio_config.weight": 100,
+    "cap_add": ["NET_ADMIN"],
+    "cap_drop": ["CHOWN"],
+    "command": "serve",
+    "deploy.labels": {"a": "b"},
+    "deploy.placement.constraints": ["node.role==manager"],
+    "deploy.placement.max_replicas_per_node": 3,
+    "deploy.replicas": 2,
+    "deploy.resources.reservations.cpus": "0.1",
+    "deploy.restart_policy.max_attempts": 3,
+    "deploy.rollback_config.delay": "1s",
+    "deploy.update_config.max_failure_ratio": 0.5,
+    "dns": ["10.0.0.1"],
+    "dns_opt": ["ndots:2"],
+    "dns_search": ["a.test"],
+    "entrypoint": "sh",
+    "environment": {"A": "b"},
+    "extra_hosts": ["a:10.0.0.2"],
+    "group_add": ["audio"],
+    "healthcheck.start_period": "9s",
+    "healthcheck.test": "true",
+    "hostname": "web",
+    "image": "nginx",
+    "init": True,
+    "labels": {"a": "b"},
+    "logging.driver": "fluentd",
+    "logging.options": {"tag": "a"},
+    "mem_limit": "64m",
+    "oom_score_adj": 5,
+    "ports": ["8080:80"],
+    "read_only": True,
+    "security_opt": ["no-new-privileges"],
+    "shm_size": "1m",
+    "stdin_open": True,
+    "stop_grace_period": "3s",
+    "sysctls": {"net.core.somaxconn": 9},
+    "tty": True,
+    "ulimits": {"nofile": 99},
+    "volumes": ["/data"],
+    "working_dir": "/app",
+    "x-routes": ["a.test:80"],
+}
+
+
+@pytest.mark.usefixtures("cluster")
+async def test_plan_names_the_compose_key_of_each_change(pyswarm: PyswarmCli):
+    flags = ("--resolve-image=never", "-c-", "s")
+    sections = {name: {"delay": "2s"} for name in ("update_config", "rollback_config", "restart_policy")}
+    web = {"image": "busybox", "deploy": sections}
+    await pyswarm("stack", "deploy", "--detach", *flags, stdin=json.dumps({"services": {"web": web}}))
+    for key, value in CHANGED_KEYS.items():
+        web = put(web, key, value)
+    planned = await pyswarm.run("stack", "plan", *flags, stdin=json.dumps({"services": {"web": web}}))
+    assert "    TaskTemplate.ContainerSpec.Args added\n" in planned.stdout, planned.stderr
+    keys = planned.stdout.partition("    compose keys: ")[2].splitlines()[0].split(", ")
+    assert sorted(key.partition(" or ")[0] for key in keys) == sorted(CHANGED_KEYS)

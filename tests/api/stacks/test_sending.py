@@ -236,6 +236,7 @@ async def test_another_front_end_gets_all_messages_of_a_stacks_life(cluster: Mem
     assert await asyncio.to_thread(run) == [
         "~ service shop_web: restarts no task",
         "    Mode.Replicated.Replicas: 1 -> 2",
+        "    compose keys: deploy.replicas",
     ]
     assert [text.partition(" (id")[0] for text in texts] == [
         "Creating network shop_default",

@@ -22,11 +22,11 @@ from core.docker.images import (
 )
 from core.model import Image, Release, Router, Service, TaskSpec
 from core.settings.labels import STACK, STACK_RECORD
-from core.settings.releases import ACTIVE, State
+from core.settings.releases import ACTIVE, Action, State
 from manager.images.cache import cached_for
 from manager.images.holders import has_last_copy
 from manager.orchestrator.update_status import is_unfinished
-from manager.queries.releases import kept_specs, last_change, pins, releases_of
+from manager.queries.releases import kept_specs, last_change, pins, releases_of, unpacked
 from manager.queries.tasks import is_dead
 from manager.state.store import View
 
@@ -75,6 +75,20 @@ def services_by_image(view: View) -> Mapping[str, Sequence[str]]:
     for service in view.services():
         for reference in set(_references(view, service.spec.task)):
             found.setdefault(reference, []).append(service.spec.name)
+    return found
+
+
+def releases_by_image(view: View) -> Mapping[str, Release]:
+    """Map the references of images to the first deployment that gave them to a service, among those with specs."""
+    found: dict[str, Release] = {}
+    for release in sorted(view.all(Release), key=lambda release: (release.meta.created_at, release.number)):
+        if release.is_rollback or all(pin in found for pin in filter(is_cluster_image, release.pins)):
+            continue
+        specs = unpacked(release.specs).wanted
+        for member in release.services:
+            if member.action in (Action.CREATE, Action.UPDATE):
+                for reference in images_of(specs[member.name].task):
+                    found.setdefault(reference, release)
     return found
 
 

@@ -12,7 +12,7 @@ def stored_variables(client: Client, stack: str, intent: str = "") -> dict[str, 
     """Return the variables; none for an older daemon. `intent` names a refusal in the audit trail, such as `deploy`."""
     query = {"dryRun": True, "intent": intent} if intent else None
     try:
-        return client.get(ApiPath[api.Environment](_path(stack)), query)["Variables"]
+        return client.get(variables_path(stack), query)["Variables"]
     except ApiError as error:
         if error.status == NOT_FOUND or (error.status == FORBIDDEN and client.feature_level() < LEVEL_0_6):
             return {}
@@ -23,8 +23,8 @@ def change_variables(
     client: Client, stack: str, values: Mapping[str, str], unset: Sequence[str] = (), overwrites: bool = True
 ) -> None:
     client.require_level(LEVEL_0_6, "`pyswarm env`")
-    client.post(_path(stack), {"Set": values, "Unset": unset, "Overwrite": overwrites})
+    client.post(variables_path(stack), {"Set": values, "Unset": unset, "Overwrite": overwrites})
 
 
-def _path(stack: str) -> str:
-    return f"{path_to('/pyswarm/stacks', stack)}/env"
+def variables_path(stack: str) -> ApiPath[api.Environment]:
+    return ApiPath(f"{path_to('/pyswarm/stacks', stack)}/env")

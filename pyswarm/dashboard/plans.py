@@ -33,7 +33,7 @@ class Plan:
     flags: Sequence[str] = ()
     """Further arguments, which the page does not show, such as `--detach`."""
     continues: bool = False
-    """Whether the command only starts a copy of data, which can still fail."""
+    """Whether the command only starts a copy of data or a release, which can still fail."""
     notes: Sequence[str] = ()
     """What happens to data."""
     proposal: api.Proposal | None = None

@@ -20,6 +20,7 @@ from core.settings.labels import STACK
 from tests.dashboard.gateways import PASSWORD, Hosted, run_hosted
 from tests.dashboard.test_pages import MARKUP, open_without_reload
 from tests.dashboard.test_volume_pages import check_accessibility
+from tests.dashboard.test_workload_pages import press
 from tests.support.gateway import HOST
 from tests.support.memory.volume_agents import run_database
 from tests.support.memory.volume_cluster import mount
@@ -114,6 +115,23 @@ async def test_buttons_follow_the_role_and_revocation_shows_the_login(browser: B
         await page.evaluate("document.dispatchEvent(new Event('visibilitychange'))")
         await page.wait_for_timeout(1500)  # a lost connection is retried after a second
         assert len(sockets) == 1
+
+
+async def test_deployer_restarts_in_a_release_that_a_viewer_can_open(browser: Browser, tmp_path: Path):
+    async with run_hosted(tmp_path) as hosted:
+        await hosted.gateway.cluster.control.change_environment("shop", {"STORED_KEY": PASSWORD}, [], False)
+        async with profile(browser, hosted) as tab:
+            await tab.page.goto(await invitation(hosted, "dan", "deployer:shop"))
+            await tab.page.get_by_role("link", name="shop_web").click()
+            await press(tab.page, "Restart")
+            await open_without_reload(tab.page, "/stack/shop")
+            await tab.shows("STORED_KEY")
+        async with profile(browser, hosted) as tab:
+            await tab.page.goto(await invitation(hosted, "vic", "viewer:shop"))
+            await tab.shows("shop_web")
+            await open_without_reload(tab.page, "/stack/shop/releases/1")
+            await tab.shows("starts again")
+            await expect(tab.page.locator(".heading")).to_contain_text("Bydan")
 
 
 async def test_admin_sees_users_their_audit_lines_and_values_on_request(browser: Browser, hosted: Hosted):

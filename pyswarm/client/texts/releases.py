@@ -30,7 +30,7 @@ def started_services(release: api.Release | None) -> list[api.ReleasedService]:
     return [item for item in changed_services(release) if item.get("WasStopped") and item["Action"] != Action.REMOVE]
 
 
-def commit_of(release: api.Release) -> str:
+def commit_of(release: api.Release | api.ImageRelease) -> str:
     """Return the short commit, with `-dirty` if its files had changes; an empty string if there is no commit."""
     return str(release.get("Commit", ""))[:_SHORT_COMMIT] + ("-dirty" if release.get("Dirty") else "")
 
@@ -164,6 +164,13 @@ def _how_to_go_back(release: api.Release, converted: Sequence[api.ReleasedServic
     yield f"    {command}"
 
 
+def spared_lines(release: api.Release) -> Iterator[str]:
+    """Yield a line for each service that the revert has left alone."""
+    for item in release["Services"]:
+        if reason := item.get("NotReverted"):
+            yield f"Not undone: {item['Name']} ({_SPARED.get(reason, reason)})"
+
+
 def ending(release: api.Release, errors: Sequence[str] = ()) -> Iterator[str]:
     """Yield the lines that say how a release has ended, and which state the stack has.
 
@@ -178,9 +185,7 @@ def ending(release: api.Release, errors: Sequence[str] = ()) -> Iterator[str]:
     if release["State"] == State.SUPERSEDED:
         yield f"{name} was superseded, and is not reverted. See `pyswarm stack releases {stack}`"
         return
-    for item in release["Services"]:
-        if reason := item.get("NotReverted"):
-            yield f"Not undone: {item['Name']} ({_SPARED.get(reason, reason)})"
+    yield from spared_lines(release)
     yield from _how_to_restore(release)
     converted = _with_converted_data(release)
     if converted:

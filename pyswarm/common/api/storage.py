@@ -179,6 +179,15 @@ class HostPath(Meta):
 ImageHolder = TypedDict("ImageHolder", {"NodeID": str, "Hostname": str, "State": str, "Error": str})
 
 
+class ImageRelease(TypedDict):
+    """The release that has deployed an image."""
+
+    Stack: str
+    Number: int
+    Commit: str
+    Dirty: bool
+
+
 class Image(Meta):
     Name: str
     Tags: list[str]
@@ -193,6 +202,7 @@ class Image(Meta):
     Holders: list[ImageHolder]
     UsedBy: list[str]
     Services: NotRequired[list[str]]
+    Release: NotRequired[ImageRelease]
     Problem: str
 
 

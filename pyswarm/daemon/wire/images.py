@@ -3,18 +3,21 @@
 from collections.abc import Mapping, Sequence
 
 from core.docker.images import reference_of
-from core.model import Image
+from core.model import Image, Release
 from manager.images import findings
 from manager.images.holders import copies_of, wanted_copies
 from manager.images.usage import Users
 from manager.state.store import View
 from pyswarm.common import api
+from pyswarm.common.json_objects import omit_none
 from pyswarm.daemon.wire.json_types import show_meta, show_time, sorted_by_key
 from pyswarm.daemon.wire.task_spec import show_platform
 
 
-def show_image(view: View, image: Image, users: Users, services: Mapping[str, Sequence[str]]) -> api.Image:
-    """Return the image. `users` and `services` are the results of `users_by_image` and `services_by_image`."""
+def show_image(
+    view: View, image: Image, users: Users, services: Mapping[str, Sequence[str]], releases: Mapping[str, Release]
+) -> api.Image:
+    """Return the image. The mappings come from `users_by_image`, `services_by_image` and `releases_by_image`."""
     spec = image.spec
     reference = reference_of(spec)
     return {
@@ -40,8 +43,14 @@ def show_image(view: View, image: Image, users: Users, services: Mapping[str, Se
         ],
         "UsedBy": list(users.get(reference, ())),
         "Services": list(services.get(reference, ())),
+        **omit_none(Release=_show_release(releases[reference]) if reference in releases else None),
         "Problem": findings.problem_of(view, image),
     }
+
+
+def _show_release(release: Release) -> api.ImageRelease:
+    options = release.options
+    return {"Stack": release.stack, "Number": release.number, "Commit": options.commit, "Dirty": options.is_dirty}
 
 
 def show_distribution(image: Image) -> api.Distribution:

@@ -34,8 +34,8 @@ function showCommand(name, { text, command: shown }) {
 
 /** A dialog that asks for a value if the change needs one, and makes the change. */
 class Change {
-  constructor(name, target, { name: action, text, field }) {
-    Object.assign(this, { target, action, text, field, value: field?.value ?? "", plan: null, error: "", busy: false });
+  constructor(name, target, { name: action, text, field, value }) {
+    Object.assign(this, { target, action, text, field, value: value ?? field?.value ?? "", plan: null, error: "", busy: false });
     this.dialog = openDialog(`${text}: ${name}`);
     this.update();
     this.dialog.element.querySelector("input")?.select();

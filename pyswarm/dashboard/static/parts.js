@@ -105,17 +105,16 @@ function problems({ items, more }) {
   );
 }
 
-function problem({ key, title, text, spans, tone, reasons, details, logs }) {
+function problem({ key, title, text, spans, tone, reasons, details, link }) {
   // On the page of the object itself, the title is left out.
   return h(
     "li",
     { key },
-    title &&
-      h("div", {}, h("strong", {}, cell(title)), h("div", { class: "aside" }, logs && h("a", { href: logs }, "Logs"))),
+    title && h("strong", {}, cell(title)),
     h(
       "div",
       { class: "reasons" },
-      h("p", {}, cell(title ? { text, spans } : { text, spans, tone })),
+      h("p", {}, cell({ text, spans, link, tone: !title && tone })),
       reasons.length > 0 && h("ul", {}, reasons.map((reason) => h("li", {}, cell(reason)))),
       details ? h("pre", {}, details) : null,
     ),

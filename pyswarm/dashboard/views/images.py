@@ -1,16 +1,20 @@
 """The list of the images that the cluster stores."""
 
-from core.docker.images import CLUSTER_REGISTRY, engine_name
-from pyswarm.client.formatting import natural_sort_key, seconds_of
+from core.docker.images import CLUSTER_REGISTRY
+from pyswarm.client.formatting import natural_sort_key, seconds_of, short_image_name
 from pyswarm.client.older_fields import services_using
+from pyswarm.client.texts.releases import commit_of
 from pyswarm.common import api
+from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.figures import show_size
 from pyswarm.dashboard.views.parts import Cell, Column, Context, Tone, View, age, cell, link, table
+from pyswarm.dashboard.views.releases import release_link
 
 
 def images_page(context: Context) -> View:
     columns: list[Column[api.Image]] = [
-        Column("Image", name_of, _order, is_long=True),
+        Column("Image", lambda item: image_name(item["Reference"]), _order, is_long=True),
+        Column("Deployed by", _release, is_minor=True, is_long=True),
         Column("Tags", lambda item: ", ".join(item["Tags"]), is_minor=True),
         Column("Size", lambda item: show_size(item["Size"]), lambda item: item["Size"], is_number=True),
         Column("Pushed", lambda item: age(seconds_of(item["PushedAt"])), lambda item: item["PushedAt"], is_minor=True),
@@ -24,9 +28,23 @@ def images_page(context: Context) -> View:
     return {"title": "Images", "area": "images", "parts": [part]}
 
 
-def name_of(image: api.Image) -> str:
-    """Return the name and the beginning of the digest."""
-    return engine_name(image["Reference"]).removeprefix(f"{CLUSTER_REGISTRY}/").replace(":sha-", "@")
+def image_name(image: str) -> str:
+    """Return the short name of an image, without the name of the cluster's registry."""
+    return short_image_name(image).removeprefix(f"{CLUSTER_REGISTRY}/")
+
+
+def show_image(cluster: Cluster, image: str) -> Cell:
+    """Return the release and the commit of a built image, if they are known. Else return the image's name."""
+    releases = (_release(item) for item in cluster.images.values() if item["Reference"] == image)
+    return next(releases, "") or image_name(image)
+
+
+def _release(image: api.Image) -> Cell:
+    if "Release" not in image:
+        return ""
+    release = image["Release"]
+    commit = f", commit {commit_of(release)}" if release["Commit"] else ""
+    return cell(f"release {release['Number']}{commit}", to=release_link(release))
 
 
 def _copies(image: api.Image) -> View:

@@ -10,7 +10,8 @@ from pyswarm.dashboard.views.images import images_page
 from pyswarm.dashboard.views.networks import network_page, networks_page
 from pyswarm.dashboard.views.nodes import node_page, node_reads, nodes_page
 from pyswarm.dashboard.views.parts import Context, Page, View, cell, link, views_in
-from pyswarm.dashboard.views.problems import problem_parts, problem_reads, risk_parts
+from pyswarm.dashboard.views.problems import problem_parts, problem_reads
+from pyswarm.dashboard.views.risks import risk_parts
 from pyswarm.dashboard.views.routes import route_reads, routes_page
 from pyswarm.dashboard.views.service import find_service, service_page, service_reads
 from pyswarm.dashboard.views.services import pinned_image, services_table

@@ -5,11 +5,12 @@ from collections.abc import Iterable, Sequence
 from urllib.parse import urlencode
 
 from pyswarm.client.connection import ApiPath
-from pyswarm.client.texts.findings import ERROR, RISKS, WARNING, by_nodes, gaps_in, problems_in
+from pyswarm.client.texts.findings import ERROR, RISKS, WARNING, gaps_in, problems_in
 from pyswarm.client.texts.reasons import objections
 from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster
-from pyswarm.dashboard.views.parts import Column, Context, Page, Tone, View, cell, link, table
+from pyswarm.dashboard.views.finding_links import link_for_code, link_for_command
+from pyswarm.dashboard.views.parts import Context, Page, Tone, View, cell, link
 from pyswarm.dashboard.views.reasons import with_command, with_commands
 
 _MAX_PROBLEMS = 20
@@ -65,19 +66,6 @@ def problem_parts(context: Context) -> list[View]:
     return parts
 
 
-def risk_parts(context: Context) -> list[View]:
-    """Return the table of `pyswarm status`: what each node's failure would cost, and the missing precautions."""
-    risks = context.cluster.response(ApiPath[list[api.Finding]](RISKS)) or ()
-    rows = [*by_nodes(risks), *(("cluster", item) for item in risks if item["Subject"]["Type"] == "cluster")]
-    rows.sort(key=lambda row: row[1]["Severity"] != WARNING)
-    columns: list[Column[tuple[str, api.Finding]]] = [
-        Column("If this fails", lambda row: cell(row[0], tone="busy" if row[1]["Severity"] == WARNING else "good")),
-        Column("Cost", lambda row: with_commands(row[1]["Message"]), is_long=True),
-        Column("Remedy", lambda row: with_command(row[1].get("Remedy", ""), row[1].get("Command", ""))),
-    ]
-    return [table(context.page, columns, rows, lambda row: f"{row[0]} {row[1]['Message']}", title="Risks")] * bool(rows)
-
-
 def _by_owner(cluster: Cluster, page: Page) -> dict[tuple[str, str], list[api.Finding]]:
     """Group the page's findings by the name and the link of the object under which they are shown."""
     kind, name = (*page.path, "", "")[:2]
@@ -110,11 +98,10 @@ def _show(context: Context, name: str, to: str, findings: Sequence[api.Finding])
     return {
         "key": f"{name} {to}",
         "title": cell(name, to=to, tone=tone) if is_named else "",
-        **with_commands(first["Message"]),
+        **lines[0],
         "tone": tone,
-        "reasons": lines[1:],  # the first line is the message
+        "reasons": lines[1:],
         "details": "\n".join(line for finding in findings for line in finding.get("Details", ())),
-        "logs": link("service", name, "logs") if is_named and to == link("service", name) else "",
     }
 
 
@@ -128,9 +115,13 @@ def _with_images_counted(findings: Sequence[api.Finding]) -> Sequence[api.Findin
 
 
 def _lines(cluster: Cluster, finding: api.Finding) -> Iterable[View]:
-    yield with_commands(finding["Message"])
+    """Yield the message and the remedy. A link replaces a command that only prints what a page shows."""
+    command = finding.get("Command", "")
+    page = link_for_command(cluster, command)
+    tab = None if page else link_for_code(finding)
+    yield with_commands(finding["Message"]) | ({"link": tab} if tab else {})
     if "Remedy" in finding:
-        yield with_command(finding["Remedy"], finding.get("Command", ""))
+        yield with_command(finding["Remedy"], command, page)
     if finding["Code"] == "placement":
         explanation = cluster.response(explanation_of(finding["Subject"]["ID"]))
         yield from (with_command(*reason) for reason in objections(explanation))

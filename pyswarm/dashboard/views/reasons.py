@@ -8,9 +8,12 @@ _QUOTED = re.compile(r"`((?:pyswarm|docker) [^`;|&$()\\\n]+)`")
 """A message can quote a user's text, so a command must not have a shell's operators."""
 
 
-def with_command(text: str, command: str) -> View:
-    """Return a cell for a text that ends with `command`, which the user can copy. `command` may be empty."""
-    return {**with_commands(text.removesuffix(f": {command}")), "command": command} if command else with_commands(text)
+def with_command(text: str, command: str, link: View | None = None) -> View:
+    """Return a cell for a text that ends with `command`, which may be empty. The user can copy it, or gets `link`."""
+    if not command:
+        return with_commands(text)
+    words = with_commands(text.removesuffix(f": {command}"))
+    return {**words, "link": link} if link else {**words, "command": command}
 
 
 def with_commands(text: str) -> View:

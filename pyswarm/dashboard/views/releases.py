@@ -1,11 +1,10 @@
-"""The releases of a stack, and the buttons that cancel the newest one or roll it back."""
+"""The releases of a stack, and the buttons that cancel the newest one or return to an earlier one."""
 
 from collections.abc import Sequence
 
 from core.settings.releases import ACTIVE, State
 from pyswarm.client.connection import ApiPath
 from pyswarm.client.formatting import seconds_of
-from pyswarm.client.texts.plans import MAY_BE_KILLED, plans_of, reason_for, waits_of
 from pyswarm.client.texts.releases import author_of, backups_of, cause_of, changed_services, commit_of, message_of
 from pyswarm.client.texts.watch import evidence_text
 from pyswarm.common import api
@@ -24,50 +23,53 @@ def releases_of(cluster: Cluster, stack: str) -> list[api.Release]:
     return list(cluster.response(releases_path(stack)) or ())
 
 
+def release_link(release: api.Release | api.ImageRelease) -> str:
+    return link("stack", release["Stack"], "releases", str(release["Number"]))
+
+
+def tone_of(release: api.Release) -> Tone:
+    return _TONES.get(release["State"], "bad")
+
+
 def last_release(releases: Sequence[api.Release]) -> Cell:
-    """Return a cell with the number and the state of the newest release, which also identifies this state."""
+    """Return a link with the number and the state of the newest release."""
     if not releases:
         return ""
-    return cell(f"{releases[0]['Number']} {releases[0]['State']}", tone=_TONES.get(releases[0]["State"], "bad"))
+    newest = releases[0]
+    return cell(f"{newest['Number']} {newest['State']}", to=release_link(newest), tone=tone_of(newest))
 
 
-def release_buttons(stack: str, releases: Sequence[api.Release]) -> View | None:
+def release_buttons(releases: Sequence[api.Release]) -> View | None:
     """Return Cancel while a release runs, and else Roll back if there is a release to return to."""
-    is_active = bool(releases) and releases[0]["State"] in ACTIVE
-    if len(releases) < 2 and not is_active:
+    if releases and releases[0]["State"] in ACTIVE:
+        return _with_target(releases[0], {"name": "cancel", "text": "Cancel release"})
+    if len(releases) < 2:
         return None
     field = {"label": "Release (empty: the state before the last one)", "value": "", "kind": "number"}
-    rollback = {"name": "rollback", "text": "Roll back", "field": field}
-    button = {"name": "cancel", "text": "Cancel release"} if is_active else rollback
-    target = {"collection": "stacks", "id": stack, "shown": releases[0]["Number"]}
-    return {"name": stack, "target": target, "buttons": [button]}
+    return _with_target(releases[0], {"name": "rollback", "text": "Roll back", "field": field})
+
+
+def buttons_of_release(release: api.Release, releases: Sequence[api.Release]) -> View | None:
+    """Return the button that cancels this one of the stack's `releases`, or that returns to it."""
+    if not releases:
+        return None
+    newest, number = releases[0], release["Number"]
+    if newest["State"] in ACTIVE:
+        return release_buttons(releases) if newest["Number"] == number else None
+    is_current = newest["Number"] == number and "Differs" not in newest
+    if is_current or not release.get("Restorable"):
+        return None
+    return _with_target(newest, {"name": "rollback", "text": "Return to this release", "value": str(number)})
+
+
+def _with_target(newest: api.Release, button: View) -> View:
+    target = {"collection": "stacks", "id": newest["Stack"], "shown": newest["Number"]}
+    return {"name": newest["Stack"], "target": target, "buttons": [button]}
 
 
 def releases_table(context: Context, releases: Sequence[api.Release]) -> View:
     empty = "The stack has no releases. Only `pyswarm stack deploy` makes them."
     return table(context.page, _COLUMNS, releases, lambda item: str(item["Number"]), empty=empty)
-
-
-def plan_tables(context: Context, releases: Sequence[api.Release]) -> list[View]:
-    """Return a table with the plan of the newest release; none if that has nothing to show."""
-    if not releases:
-        return []
-    release = releases[0]
-    plans = {name: plan for name, plan in plans_of(release).items() if reason_for(plan) or "Unplaceable" in plan}
-    columns: list[Column[str]] = [
-        Column("Service", lambda name: cell(name, to=link("service", name))),
-        Column("Method", lambda name: plans[name].get("Method", "")),
-        Column("Why", lambda name: reason_for(plans[name]), is_long=True),
-        Column("Waits for", lambda name: waits_of(release, plans[name]), is_minor=True, is_long=True),
-        Column("Warning", lambda name: _warning(plans[name]), is_minor=True, is_long=True),
-    ]
-    return [table(context.page, columns, plans, str, title=f"Plan of release {release['Number']}")] if plans else []
-
-
-def _warning(plan: api.UpdatePlan) -> str:
-    if plan.get("MayLackMemory"):
-        return MAY_BE_KILLED
-    return plan.get("Unplaceable", "down while it restarts" if plan.get("Outage") else "")
 
 
 _COLUMNS: list[Column[api.Release]] = [

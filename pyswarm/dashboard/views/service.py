@@ -20,7 +20,7 @@ from pyswarm.dashboard.views.ports import service_ports
 from pyswarm.dashboard.views.problems import explanation_of, problem_parts
 from pyswarm.dashboard.views.reasons import with_commands
 from pyswarm.dashboard.views.routes import route_links, routes_by_service, routes_tables
-from pyswarm.dashboard.views.services import image_of, pinned_image, row_of, show_count
+from pyswarm.dashboard.views.services import image_cell, image_of, pinned_image, row_of, show_count
 from pyswarm.dashboard.views.settings import settings_parts
 from pyswarm.dashboard.views.sidecars import sidecar_facts
 from pyswarm.dashboard.views.task_table import tasks_table
@@ -91,7 +91,7 @@ def _facts(cluster: Cluster, service: api.Service) -> list[View]:
     state = facts(**{"Last run" if is_between_runs(service) else "Running": show_count(row)})
     others = facts(
         Quorum=_quorum(cluster, service),
-        Image=image_of(service),
+        Image=image_cell(cluster, service),
         Routes=route_links(routes_by_service(cluster).get(service["ID"], ())),
         Ports=service_ports(cluster, service),
         Stack=cell(stack, to=link("stack", stack)) if stack else "",

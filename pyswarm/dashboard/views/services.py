@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from pyswarm.client.formatting import natural_sort_key, short_image_name
+from pyswarm.client.formatting import natural_sort_key
 from pyswarm.client.texts.services import STOP_PHASES, mode_and_replicas
 from pyswarm.client.workloads import main_of
 from pyswarm.common import api
@@ -12,6 +12,7 @@ from pyswarm.dashboard.views.autoscale import range_of
 from pyswarm.dashboard.views.canary import step_text
 from pyswarm.dashboard.views.cron import cron_state
 from pyswarm.dashboard.views.figures import usage_columns
+from pyswarm.dashboard.views.images import image_name, show_image
 from pyswarm.dashboard.views.parts import Cell, Column, Context, Tone, View, cell, link, table, views_in
 from pyswarm.dashboard.views.ports import service_ports
 from pyswarm.dashboard.views.routes import route_links, routes_by_service
@@ -64,7 +65,13 @@ def services_table(context: Context, services: Iterable[api.Service], title: str
         Column("Running", show_count, lambda row: row.status["Running"] - row.status["Desired"]),
         Column("Kind", lambda row: _kind(row.service), is_minor=True),
         *usage_columns(context.usage.services, lambda row: row.id),
-        Column("Image", lambda row: image_of(row.service), lambda r: image_of(r.service), is_minor=True, is_long=True),
+        Column(
+            "Image",
+            lambda row: image_cell(context.cluster, row.service),
+            lambda r: image_of(r.service),
+            is_minor=True,
+            is_long=True,
+        ),
         Column("Routes and ports" if routes else "Ports", addresses, is_minor=True, is_long=bool(routes)),
         Column("Update", lambda row: row.update, lambda row: str(row.update["text"]), is_minor=True),
     ]
@@ -108,7 +115,11 @@ def show_count(row: Row) -> View:
 
 
 def image_of(service: api.Service) -> str:
-    return short_image_name(service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"])
+    return image_name(service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"])
+
+
+def image_cell(cluster: Cluster, service: api.Service) -> Cell:
+    return show_image(cluster, service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"])
 
 
 def pinned_image(service: api.Service) -> str:

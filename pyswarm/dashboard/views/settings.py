@@ -3,8 +3,11 @@
 import re
 from collections.abc import Mapping
 
+from core.docker.images import is_cluster_image, without_tag
+from core.settings.labels import IMAGE
 from pyswarm.common import api
 from pyswarm.common.spec_changes import FieldChange, changes
+from pyswarm.dashboard.views.images import image_name
 from pyswarm.dashboard.views.parts import Cell, Column, Context, Page, Tone, View, cell, table
 from pyswarm.dashboard.views.ports import ports_text
 from pyswarm.dashboard.views.setting_values import in_words, value_lines
@@ -101,14 +104,26 @@ def _value_cell(path: str, value: object, tone: Tone) -> Cell:
 
 def difference(before: api.ServiceSpec, after: api.ServiceSpec, network_names: Mapping[str, str]) -> str:
     """Return the changed settings as a text such as `Image: busybox → nginx; Env PASSWORD changed`."""
-    return "; ".join(map(_change_text, _changes(before, after, network_names)))
+    return "; ".join(change_texts(before, after, network_names))
+
+
+def change_texts(before: api.ServiceSpec, after: api.ServiceSpec, network_names: Mapping[str, str]) -> list[str]:
+    """Return a text for each changed setting, except for the label that repeats the image."""
+    return [_change_text(item) for item in _changes(before, after, network_names) if item.field != f"Labels.{IMAGE}"]
 
 
 def _change_text(change: FieldChange) -> str:
     field, old, new = change
     if change.is_private:
         return f"{_name(field)} {change.verb}"
+    if field == f"{_CONTAINER}Image":
+        old, new = _image_text(str(old)), _image_text(str(new))
     return f"{_name(field)}: {' and '.join(_lines(field, old))} → {' and '.join(_lines(field, new))}"
+
+
+def _image_text(image: str) -> str:
+    """Shorten an image of the cluster. Its digest stays, because two versions may have the same tag."""
+    return image_name(without_tag(image)) if is_cluster_image(image) else image
 
 
 def _changes(before: api.ServiceSpec, after: api.ServiceSpec, network_names: Mapping[str, str]) -> list[FieldChange]:

@@ -5,14 +5,15 @@ from dataclasses import dataclass
 from urllib.parse import urlencode
 
 from core.settings.labels import STACK
+from pyswarm.client.environments import variables_path
 from pyswarm.client.formatting import natural_sort_key
 from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.parts import Column, Context, Page, Tone, View, cell, facts, link, missing, table, tabs
 from pyswarm.dashboard.views.problems import problem_parts
+from pyswarm.dashboard.views.release import release_page, release_path
 from pyswarm.dashboard.views.releases import (
     last_release,
-    plan_tables,
     release_buttons,
     releases_of,
     releases_path,
@@ -52,25 +53,32 @@ def stacks_page(context: Context) -> View:
 
 def stack_reads(cluster: Cluster, page: Page) -> list[str]:
     """Return the paths of further API calls that the page needs."""
+    match page.path[1:]:
+        case [name] if cluster.may_change(name):  # viewers may not read the variables
+            return [releases_path(name), variables_path(name)]
+        case [name, "releases", number]:
+            return [releases_path(name), release_path(name, number)]
     return [releases_path(name) for name in page.path[1:2]]
 
 
 def stack_page(context: Context) -> View:
     name = context.page.path[1]
+    match context.page.path[2:]:
+        case ["releases", number]:
+            return release_page(context, name, number)
     services = _stacks(context.cluster).get(name)
     if services is None:
         return {**missing("stack", name), "area": "stacks"}
     releases, tab = releases_of(context.cluster, name), context.page.path[2:]
     running = _show_count(_count(context.cluster, name, services))
     shown = facts(Services=str(len(services)), Running=running, Release=last_release(releases))
-    actions = release_buttons(name, releases) if context.has_buttons(name) else None
+    actions = release_buttons(releases) if context.has_buttons(name) else None
     if tab == ("releases",):
-        parts = [
-            releases_table(context, releases) | {"links": _response_times(services)},
-            *plan_tables(context, releases),
-        ]
+        parts = [releases_table(context, releases) | {"links": _response_times(services)}]
+    elif tab == ("logs",):
+        parts = [_log(name, services)]
     else:
-        parts = [_log(name, services)] if tab == ("logs",) else _services(context, services)
+        parts = [*_services(context, services), *_variables(context, name)]
     return {
         "title": name,
         "area": "stacks",
@@ -91,6 +99,15 @@ def _services(context: Context, services: list[api.Service]) -> list[View]:
         *routes_tables(context, services),
         *volumes_tables(context, volumes_of(context.cluster, services)),
     ]
+
+
+def _variables(context: Context, stack: str) -> list[View]:
+    """Return a table with the names of the stack's stored variables. The browser never gets their values."""
+    stored = context.cluster.response(variables_path(stack))
+    if not (stored and stored["Variables"] and context.cluster.may_change(stack)):
+        return []
+    columns: list[Column[str]] = [Column("Name", str)]
+    return [table(context.page, columns, stored["Variables"].keys(), str, title="Stored variables")]
 
 
 def _log(name: str, services: list[api.Service]) -> View:

@@ -1,12 +1,13 @@
 """The page of a task: its state, why it waits or has failed, and the other tasks in its slot."""
 
 from pyswarm.client.connection import ApiPath
-from pyswarm.client.formatting import seconds_of, short_id, short_image_name
+from pyswarm.client.formatting import seconds_of, short_id
 from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.buttons import task_buttons
 from pyswarm.dashboard.views.figures import plots
 from pyswarm.dashboard.views.history import events_table, history_of
+from pyswarm.dashboard.views.images import show_image
 from pyswarm.dashboard.views.parts import (
     Column,
     Context,
@@ -84,7 +85,7 @@ def _facts(cluster: Cluster, task: api.ShortTask) -> list[View]:
         Run=run_of(cluster, task),
         Service=cell(name, to=link("service", name)) if name else "",
         Node=cell(node, to=link("node", task["NodeID"])) if node else "",
-        Image=short_image_name(task["Image"]),
+        Image=show_image(cluster, task["Image"]),
         Ports=task_ports(cluster, task),
         Container=short_id(container.get("ContainerID", "")),
         Exit_code=str(container.get("ExitCode", 0)) if has_exited else "",

@@ -24,7 +24,7 @@ def test_images_are_listed_and_missing_copies_are_one_problem():
         images = reversed(stored.store.all(Image))
         users = users_by_image(stored.store)
         services = services_by_image(stored.store)
-        shown.images = {image.id: show_image(stored.store, image, users, services) for image in images}
+        shown.images = {image.id: show_image(stored.store, image, users, services, {}) for image in images}
         with_findings(shown, "/", *map(show_finding, of_images(stored.store)))
 
     read()

@@ -60,7 +60,7 @@ def test_home_shows_services_with_missing_tasks_first():
 
 
 def test_findings_are_grouped_by_their_objects_and_commands_can_be_copied():
-    remedy = {"Remedy": "read the output: pyswarm service logs web", "Command": "pyswarm service logs web"}
+    remedy = {"Remedy": "undo it: pyswarm service rollback web", "Command": "pyswarm service rollback web"}
     found = with_findings(
         cluster([WEB], [node("w1")], []),
         "/",
@@ -72,9 +72,50 @@ def test_findings_are_grouped_by_their_objects_and_commands_can_be_copied():
     assert of_node["title"] == {"text": "w1", "to": "/node/id-w1", "tone": "busy"}
     assert (of_service["text"], of_service["tone"], of_service["details"]) == ("wrong port", "bad", "| boom")
     assert of_service["reasons"] == [
-        {"text": "read the output", "command": "pyswarm service logs web"},
+        {"text": "undo it", "command": "pyswarm service rollback web"},
         {"text": "a name is ambiguous"},
     ]
+
+
+@pytest.mark.parametrize(
+    ("code", "command", "to"),
+    [
+        ("failures", "pyswarm service logs web", "/service/web/logs"),
+        ("members", f"pyswarm service logs {task('web', 1)['ID']}", f"/task/{task('web', 1)['ID']}/logs"),
+        ("rolled-back", "pyswarm service history web", "/service/web/history"),
+        ("update", "pyswarm stack releases shop", "/stack/shop/releases"),
+        ("no-servers", "pyswarm service ps web", "/service/web"),
+        ("not-ready", "", "/service/web/logs"),
+        ("placement", "", "/service/web/placement"),
+    ],
+)
+def test_finding_links_to_the_tab_with_the_answer_instead_of_a_command(code: str, command: str, to: str):
+    problem = finding("service", "web", "broken", Code=code, Remedy=f"look: {command}", Command=command)
+    found = with_findings(cluster([WEB], [node("w1")], [task("web", 1)]), "/", problem)
+    (item,) = view(found, "/")["parts"][0]["items"]
+    assert [line["link"]["to"] for line in (item, *item["reasons"]) if "link" in line] == [to]
+    assert "pyswarm" not in texts(item)
+
+
+def test_risks_are_grouped_by_remedy_without_reassurances():
+    backups = {"Remedy": "add a target: pyswarm volume target create", "Command": "pyswarm volume target create"}
+    found = cluster([WEB], [], [])
+    found.responses["/pyswarm/risks"] = [
+        finding("cluster", "", "no backup", "warning", **backups),
+        finding("cluster", "", "only 2 nodes were examined", "note"),
+        finding("node", "w1", "the quorum holds", "note"),
+        finding("node", "w1", "web pauses", "note", Services=["web"]),
+        *(finding("node", name, "data is lost", "warning", **backups) for name in ("w1", "w2")),
+    ]
+    shown = view(found, "/")
+    assert [
+        (remedy, [item["text"] for item in row["Risk"]["list"]]) for remedy, row in rows(shown, "Risks").items()
+    ] == [
+        ("add a target", ["if w1 or w2 fails: data is lost", "no backup"]),
+        ("none", ["if w1 fails: web pauses"]),
+    ]
+    assert "quorum" not in texts(shown)
+    assert shown["parts"][-1]["text"] == "Note: only 2 nodes were examined."
 
 
 def test_page_says_that_an_earlier_manager_lists_no_problems():

@@ -7,7 +7,7 @@ from core.errors import InvalidArgument
 from core.model import Image
 from manager.control.filters import filter_objects
 from manager.images.catalog import find_image, stored_size
-from manager.images.usage import services_by_image, unused_images, users_by_image
+from manager.images.usage import releases_by_image, services_by_image, unused_images, users_by_image
 from pyswarm.common import api
 from pyswarm.common.http import json_response, read_body
 from pyswarm.common.json_objects import omit_zero
@@ -23,13 +23,17 @@ from pyswarm.daemon.wire.images import show_distribution, show_image
 
 
 async def list_images(request: web.Request) -> web.StreamResponse:
-    """Return the images that match `filters` (`id`, `name`, `label`), the newest push first."""
+    """Return the images that match `filters` (`id`, `name`, `label`), the newest push first.
+
+    `Release` names the release that has deployed an image, as long as the cluster keeps that release's specs.
+    """
     view, _ = await control(request).read_state()
     candidates, matches = filter_objects(view, Image, filters(request))
     images = sorted(filter(matches, candidates), key=lambda image: (-image.pushed_at, image.id))
     users = users_by_image(view) if images else {}
     services = services_by_image(view) if images else {}
-    return await list_response(request, images, lambda image: show_image(view, image, users, services))
+    releases = releases_by_image(view) if images else {}
+    return await list_response(request, images, lambda image: show_image(view, image, users, services, releases))
 
 
 async def inspect(request: web.Request) -> web.Response:
@@ -110,4 +114,5 @@ async def distribution(request: web.Request) -> web.Response:
 
 async def _shown_image(request: web.Request, ref: str) -> api.Image:
     view, _ = await control(request).read_state()
-    return show_image(view, find_image(view, ref), users_by_image(view), services_by_image(view))
+    image = find_image(view, ref)
+    return show_image(view, image, users_by_image(view), services_by_image(view), releases_by_image(view))

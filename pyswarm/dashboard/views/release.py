@@ -62,7 +62,8 @@ def _facts(release: api.Release) -> list[View]:
 def _failure(release: api.Release) -> Iterator[View]:
     """Yield why the release has failed, and what its revert has left."""
     if "Cause" in release:
-        yield {"kind": "text", "tone": tone_of(release), **with_commands(cause_of(release["Cause"]))}
+        logs = cell("Logs", to=link("stack", release["Stack"], "logs"))
+        yield {"kind": "text", "tone": tone_of(release), "link": logs, **with_commands(cause_of(release["Cause"]))}
     if "RevertCause" in release:
         yield {"kind": "text", "tone": "bad", "text": f"The revert has failed too: {cause_of(release['RevertCause'])}"}
     for line in spared_lines(release):

@@ -80,6 +80,5 @@ _COLUMNS: list[Column[api.Release]] = [
     Column("Message", message_of, is_long=True),
     Column("Changed", lambda item: ", ".join(s["Name"] for s in changed_services(item)), is_minor=True, is_long=True),
     Column("Backups", backups_of, is_minor=True),
-    Column("Watch", evidence_text, is_minor=True, is_long=True),
-    Column("Cause", lambda item: cause_of(item["Cause"]) if "Cause" in item else ""),
+    Column("Result", lambda item: cause_of(item["Cause"]) if "Cause" in item else evidence_text(item)),
 ]

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from core.levels import LEVEL_0_5
-from core.model import Expiry, Release, ReleaseCause, RemovedService, Service, ServiceSpec
+from core.model import Expiry, Release, ReleaseCause, ReleaseRequest, RemovedService, Service, ServiceSpec
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, Cause, State
 from manager.orchestrator.update_status import HALTED, state_of
@@ -39,11 +39,20 @@ def set_expiry(tx: Transaction, stack: str, expiry: Expiry | None) -> None:
         tx.change(release, expiry=expiry, ended_at=_end_of(release))
 
 
-def set_may_stop_first(tx: Transaction, stack: str, names: tuple[str, ...]) -> None:
-    """Store in the stack's newest release which services have no order in their files. Their specs do not show it."""
-    release = newest_release(tx, stack)
-    if release is not None and release.options.may_stop_first != names:
-        tx.change(release, options=replace(release.options, may_stop_first=names), ended_at=_end_of(release))
+def note_unchanged(tx: Transaction, request: ReleaseRequest, may_stop_first: tuple[str, ...]) -> None:
+    """Store in the stack's newest release what the equal specs of a later request do not show.
+
+    These are the services without an order in their files, and the inputs if they lead to the whole stack.
+    """
+    release = newest_release(tx, request.stack)
+    if release is None:
+        return
+    options = replace(release.options, may_stop_first=may_stop_first)
+    is_whole = len(request.services) == len(services_of(tx, request.stack))
+    if is_whole and release.state == State.SUCCEEDED:
+        options = replace(options, inputs=request.options.inputs or options.inputs)
+    if options != release.options:
+        tx.change(release, options=options, ended_at=_end_of(release))
 
 
 def note_removal(tx: Transaction, service: Service) -> None:

@@ -36,7 +36,7 @@ from manager.control.releases.one_shots import busy_one_shots, halt_one_shots
 from manager.control.releases.planning import about_service, plan_release
 from manager.control.releases.renames import check_handovers
 from manager.control.releases.steps import finish_early, send
-from manager.control.superseding import set_expiry, set_may_stop_first, supersede
+from manager.control.superseding import note_unchanged, set_expiry, supersede
 from manager.control.validation import validate_network_spec, validate_secret_or_config_spec
 from manager.images.catalog import find_image
 from manager.queries.releases import (
@@ -181,7 +181,7 @@ def _store_release(
         return ReleaseResult(Outcome.JOINED, active, objects, skipped)
     if active is None and not changed_services(release):
         set_expiry(tx, stack, expiry)
-        set_may_stop_first(tx, stack, release.options.may_stop_first)
+        note_unchanged(tx, request, release.options.may_stop_first)
         return ReleaseResult(Outcome.UNCHANGED, None, objects, skipped)
     if (size := len(dump(release))) > MAX_SIZE:
         reason = (

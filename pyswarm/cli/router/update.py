@@ -1,5 +1,8 @@
 """`router update`."""
 
+from collections.abc import Iterator, Sequence
+from ipaddress import ip_address, ip_network
+
 import click
 
 from core.errors import InvalidArgument
@@ -72,6 +75,8 @@ def update(client: Client, /, detach: bool, quiet: bool, **given: FlagValue) -> 
     if "AcceptedDirectory" in acme:
         print_consent(router["Spec"]["ACME"])
     print_warnings(filter(None, (router["Problem"],)))
+    if changes.get("ProxyProtocolFrom"):
+        print_warnings(_nodes_among(router["Spec"]["ProxyProtocolFrom"], client.get("/nodes")))
     current = _service_of(client, router)
     if detach or current is None or (service is not None and service["Spec"] == current["Spec"]):
         _check_default_image(client, changes)
@@ -88,6 +93,17 @@ def update(client: Client, /, detach: bool, quiet: bool, **given: FlagValue) -> 
         update_router(client, {key: value for key, value in before["Spec"].items() if key in changes})
         raise OperationFailed(f"{error.message}\nThe router's former settings are restored.") from None
     _check_default_image(client, changes)
+
+
+def _nodes_among(balancers: Sequence[str], nodes: Sequence[api.Node]) -> Iterator[str]:
+    """Yield a warning for each network of load balancers that includes a node."""
+    addresses = [ip_address(node["Status"]["Addr"]) for node in nodes if node["Status"].get("Addr")]
+    for network in map(ip_network, balancers):
+        if included := next((address for address in addresses if address in network), None):
+            yield (
+                f"{network} includes the node at {included}, whose programs may then claim any client's address, and "
+                "must send the PROXY header: name only the load balancers"
+            )
 
 
 def _check_default_image(client: Client, changes: api.RouterUpdate) -> None:

@@ -3,7 +3,7 @@
 import os
 import re
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -15,6 +15,7 @@ from core.words import pluralize, shortened
 from pyswarm.cli.output.printing import print_text, print_warnings
 from pyswarm.cli.parsing.commands import Group, command
 from pyswarm.cli.stack.flags import stack_option
+from pyswarm.client.compose.document import StackError
 from pyswarm.client.compose.dotenv import Assignment, assignments, line_for
 from pyswarm.client.compose.interpolation import PROJECT_NAME
 from pyswarm.client.compose.project import read_file, with_dot_env
@@ -44,11 +45,12 @@ env = Group(
 def import_file(client: Client, file: str, stack: str, overwrite: bool) -> None:
     text = read_all(sys.stdin.buffer, "the variables") if file == "-" else read_file(file)
     found = assignments(text, shown(file), {}, os.environ)
-    values = {item.name: item.value for item in found if item.value is not None}
+    values = {item.name: _complete_value(item) for item in found}
     if not values:
         raise click.ClickException(f"{shown(file)} has no variables: write lines like KEY=VALUE")
     _store(client, stack, values, overwrite)
-    print_warnings(_import_warnings(found))
+    if derived := _listed([item.name for item in found if item.has_variables]):
+        print_warnings([f"the variables in {derived} were replaced now: when one of them changes, set these again too"])
 
 
 @command(
@@ -135,16 +137,19 @@ def _warn_of_unstored(values: Mapping[str, str]) -> None:
 
 
 def _report(change: str) -> None:
-    print_text(f"{change}\nThis takes effect with the next `pyswarm deploy`.")
+    print_text(f"{change}\nThis takes effect with the next `pyswarm deploy`, not with `restart` or `start`.")
 
 
-def _import_warnings(found: Sequence[Assignment]) -> Iterator[str]:
-    for item in found:
-        yield from item.warnings()
-        if item.value is None:  # the line may be a part of a secret, so its text is not shown
-            yield f"{item.place}: the line has no value, so it is not stored"
-    if derived := [item.name for item in found if item.has_variables]:
-        yield f"the variables in {_listed(derived)} were replaced now: when one of them changes, set these again too"
+def _complete_value(item: Assignment) -> str:
+    """Return the value. Raise StackError if a part of it seems to be lost."""
+    if item.value is None:  # the line may be a part of a secret, so its text is not shown
+        raise StackError(item.place, "", "the value is missing: write the line like KEY=VALUE")
+    if item.has_unset_variable:
+        advice = "for a dollar sign, put the value in single quotes. Compose leaves that part out"
+        raise StackError(item.place, item.name, f"the value uses a variable that is not set: {advice}")
+    if "-----BEGIN" in item.value and "-----END" not in item.value:
+        raise StackError(item.place, item.name, "the key has no end: put a value of several lines in quotes")
+    return item.value
 
 
 def _read_value(name: str) -> str:

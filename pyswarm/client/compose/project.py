@@ -101,6 +101,8 @@ def _with_stored(project: Project, stored: Mapping[str, str], keeps_folder: bool
         for path in listed:
             require_inside(root, path, _FILES)
     project = _with_files(project, listed, keeps_folder, warnings)
+    if _dot_env_in(root) and not project.env_files:
+        warnings.append("using the stack's stored variables, not .env")
     return project._replace(
         variables={**usable, **own},
         has_named_files=project.has_named_files or bool(listed),

@@ -113,6 +113,10 @@ def _fields(item: Section) -> dict[str, str]:
 def _header_lines(headers: Section) -> Iterator[str]:
     """Yield a line for each header. A value of several lines, such as a long policy, becomes one."""
     for name, value in headers.table.items():
+        if value is None:  # in braces, YAML takes the text after a comma for another key
+            headers.fail(
+                name, 'the value is missing: put a value with a comma in quotes, or write "" to remove the header'
+            )
         if isinstance(value, dict | list):
             headers.fail(name, "must be a single value")
         yield " ".join(map(str.strip, f"{name}: {text_of(value)}".splitlines()))

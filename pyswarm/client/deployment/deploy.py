@@ -98,13 +98,16 @@ def _report_changes(
     entries = changed_services(release) if release else []
     for item in response.get("Objects") or ():
         reporter.info(f"{'Creating' if item['Action'] == Action.CREATE else 'Updating'} {item['Kind']} {item['Name']}")
-    changed = (before[item["Name"]]["Spec"] for item in entries if item["Name"] in before)
+    changed = (
+        before[item["Name"]]["Spec"] for item in entries if item["Name"] in before and item["Action"] != Action.RUN
+    )
     report_removed_routes(changed, desired.services, reporter)
     _warn_of_removals(response, reporter)
     if started := sorted(item["Name"] for item in started_services(release)):
         reporter.info(f"Starting the stopped services: {', '.join(started)}")
     if options.is_safe:
-        reporter.info(heading(release) if release else "No changes.")
+        unchanged = "No service changes." if response.get("Objects") else "No changes."
+        reporter.info(heading(release) if release else unchanged)
         for line in plan_lines(release):
             reporter.info(line)
         return

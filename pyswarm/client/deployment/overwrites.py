@@ -42,6 +42,8 @@ def warn_of_overwrites(
     for spec in desired.services:
         for warning in suspicious_changes(specs.get(spec["Name"]), spec):
             reporter.warn(f"WARNING: {warning}")
+    if "Inputs" in listed[0] and listed[0]["State"] == State.SUCCEEDED:
+        source = listed[0]  # a deployment without changes has left its inputs in a restart or rollback
     if "Inputs" in source:
         _check_inputs(desired.source.inputs, source, options, reporter)
 

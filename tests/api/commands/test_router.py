@@ -134,3 +134,8 @@ async def test_users_cannot_change_remove_or_imitate_the_service(pyswarm, docker
     assert ROUTER_NAME in (await docker("service", "inspect", "--pretty", ROUTER_NAME)).stdout
     await docker("service", "rm", "web")
     assert (await docker("service", "ls", "-q")).lines == []
+
+
+async def test_network_of_balancers_that_includes_a_node_gets_a_warning(pyswarm, cluster) -> None:
+    assert "includes the node at" in (await pyswarm("router", "update", "--proxy-protocol-from=0.0.0.0/0")).stderr
+    assert "includes" not in (await pyswarm("router", "update", "--proxy-protocol-from=203.0.113.9")).stderr

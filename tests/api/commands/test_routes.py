@@ -327,6 +327,7 @@ async def test_compose_file_has_options_and_a_page(pyswarm: PyswarmCli, cluster:
         "no path to strip": {"strip": True},
         "cannot replace the header content-length": {"headers": {"content-length": 1}},
         "printable ASCII": {"headers": ["A: b\rC: d"]},
+        "with a comma in quotes": {"headers": {"Cache-Control": "no-cache", "no-store": None}},
         "given twice": {"headers": {"A": 1, "a": 2}},
         "4000 bytes": {"headers": {"A": "a" * 4000}},
     }

@@ -108,9 +108,12 @@ async def test_import_reads_files_as_editors_save_them(pyswarm, cluster, project
         ("A=1\nB=-----BEGIN KEY-----\ns3cret=\n-----END KEY-----", "standard input:4: invalid variable name"),
         ('A=1\nB="s3cret\\0000"', "B has a null character"),
         ("A=1\nB=" + "s3cret" * 90_000, "in total"),
+        ("A=1\nB=-----BEGIN KEY-----\ns3cret==", "standard input:2: B: the key has no end"),
+        ("A=1\nB=pa$s3cret", "standard input:2: B: the value uses a variable"),
+        ("A=1\ns3cret", "standard input:2: the value is missing"),
         ("# nothing", "has no variables"),
     ],
-    ids=["quote", "several lines", "null", "size", "empty"],
+    ids=["quote", "several lines", "null", "size", "cut key", "dollar", "no value", "empty"],
 )
 async def test_bad_file_changes_nothing(pyswarm, cluster, text: str, error: str) -> None:
     refused = await pyswarm.run("env", "import", "-", stdin=text)
@@ -161,3 +164,12 @@ async def test_commands_that_deploy_or_delete_name_one_of_several_clusters(pyswa
     assert not (await pyswarm("-c", "production", "stack", "ls")).stderr
     for command in (("deploy", *FLAGS), ("stack", "rm", "shop")):
         assert (await pyswarm("-c", "production", *command)).stderr.startswith("Cluster: production (unix://")
+
+
+async def test_other_inputs_with_the_same_result_warn_only_until_the_whole_stack_is_deployed(pyswarm) -> None:
+    deploy = ("deploy", "--resolve-image=never", "--release-policy=safe")
+    await pyswarm(*deploy)
+    await pyswarm("env", "import", ".env")
+    errors = [(await pyswarm(*deploy, *names)).stderr for names in (["db"], [], [])]
+    assert ["other variables" in text for text in errors] == [True, True, False]
+    assert "using the stack's stored variables, not .env" in errors[-1]

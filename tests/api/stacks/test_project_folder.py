@@ -63,6 +63,14 @@ async def test_stop_is_refused_if_it_would_delete_an_unnamed_volume(pyswarm: Pys
     assert (is_refused, len(running(cluster))) == ((True, 2) if policy == "swarm" else (False, 0))
 
 
+async def test_start_of_a_stopped_dependency_removes_no_route(pyswarm: PyswarmCli):
+    await pyswarm("stop")
+    await pyswarm("service", "update", "--detach", "--route-add=db.test:80", "db")
+    write(web={"depends_on": ["db"]})
+    output = (await pyswarm(*DEPLOY, "--detach", "web")).stdout
+    assert ("stopped services: shop_db" in output, "Removing route" in output) == (True, False)
+
+
 async def test_stopped_stack_shows_as_stopped_until_a_start_or_a_deployment(
     pyswarm: PyswarmCli, cluster: MemoryCluster
 ):

@@ -89,7 +89,7 @@ def test_local_variables_do_not_return_through_included_files(include: str) -> N
     write("services: {web: {image: 'web:${A:-none}', volumes: ['./.env:/app/.env:ro']}}", "part.yaml")
     stack = load([], {}, stored={"COMPOSE_ENV_FILES": "../outside/vars"})
     assert stack.services["web"]["image"] == "web:none"
-    assert "this is your own file .env" in stack.warnings[0]
+    assert "this is your own file .env" in stack.warnings[-1]
 
 
 def test_each_exported_value_reads_back() -> None:

@@ -16,6 +16,8 @@ NODE_GRACE_PERIOD = 20 * SECOND
 """The default time (ns) for which all tasks wait for a node that is down."""
 LONGEST_NODE_WAIT = 300 * SECOND
 """The time (ns) for which tasks wait for a node that is down, if no other node may take them over."""
+RETRY_LIMIT = 300 * SECOND
+"""How long (ns) the tasks of a service may keep failing if no update pauses, or may run without their port."""
 _NODES_PER_STEP = 100
 """Times that are sent to all nodes grow in steps, so that most joins cause no broadcast."""
 _TASKS_PER_NODE = 50

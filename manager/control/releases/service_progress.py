@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from core.clock import SECOND
 from core.model import (
     FailureAction,
     PoolMove,
@@ -21,6 +20,7 @@ from core.model import (
 from core.settings import ready
 from core.settings.releases import NO_LIMIT, Action, Cause, Method, Pools, Progress, State
 from core.settings.service import settings_of
+from core.timing import RETRY_LIMIT
 from core.units import format_duration
 from manager.control.releases.allowed_waits import end_of_allowed_waits
 from manager.control.releases.one_shots import is_busy
@@ -47,8 +47,6 @@ from manager.trials.switch import watch_end
 
 MAX_ATTEMPTS = 3
 """A one-shot service fails its release with this number of failed tasks in a slot."""
-RETRY_LIMIT = 300 * SECOND
-"""How long (ns) the tasks of a service may keep failing if no update pauses, or may run without their port."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -149,7 +149,8 @@ def test_proxy_that_resolves_once_finds_a_backend_that_has_come_back(shop: Shop)
 
 
 @pytest.mark.nightly
-def test_first_release_fails_if_its_published_port_never_opens(shop: Shop) -> None:
+def test_first_release_fails_if_its_published_port_never_opens(cluster: Cluster, shop: Shop) -> None:
+    cluster.shorten_waits()
     deaf = web("1", "echo the database refuses the password; exec sleep 3600", ports=[f"{PORT}:80"])
     output = shop.deploy({"web": deaf}, exit_code=1)
     assert "does not listen on port 80" in output

@@ -11,8 +11,6 @@ import dns.message
 import dns.query
 import pytest
 
-from core.clock import SECOND
-from core.timing import LONGEST_NODE_WAIT
 from pyswarm.tools.dev import Host
 from tests.support.data.passwords import BCRYPT, TWO
 from tests.support.lab.cluster import CONFIG, Cluster, ignoring_errors, new_hosts
@@ -205,6 +203,7 @@ def test_a_wildcard_is_validated_by_a_job_also_if_the_leader_dies_with_the_job(c
             if host.name != leader.name:
                 cluster.pyswarm("m1", "node", "update", f"--availability={availability}", host.name)
 
+    cluster.shorten_waits()
     with authority(cluster) as pebble:
         assert "--acme-dns-image" in add_route(cluster, "*.example.org", check=False)
         cluster.pyswarm("m1", "secret", "create", "token", "-", input=b"s3cr3t")
@@ -219,9 +218,8 @@ def test_a_wildcard_is_validated_by_a_job_also_if_the_leader_dies_with_the_job(c
         set_others("active")
         orders = pebble.orders
         leader.poweroff()
-        timeout = LONGEST_NODE_WAIT / SECOND + 120
         url = "https://any.example.org/"
-        wait_for(f"{url} responds", lambda: curl(cluster.host("w1"), url, ca=pebble.root).status == 200, timeout)
+        wait_for(f"{url} responds", lambda: curl(cluster.host("w1"), url, ca=pebble.root).status == 200, timeout=240)
         wait_for("the job is removed", ignoring_errors(lambda: not jobs(follower)))
         assert (records(), pebble.orders) == ([], orders)
         power_on(cluster, leader)

@@ -274,6 +274,13 @@ class Cluster:
             lambda: not any(" daemon" in c for c in self.host(name).processes().values()),
         )
 
+    def shorten_waits(self) -> None:
+        """Restart the managers with shorter waits for lost nodes and failing tasks, until their next restart."""
+        for name in (host.name for host in self.hosts if host.name.startswith("m")):
+            self.stop_daemon(name)
+            self.start_daemon_from(Path(__file__).with_name("short_waits"), name)
+            self.wait_ready(len(self.hosts), name)
+
     @contextmanager
     def long_heartbeat(self) -> Iterator[None]:
         """Use `LONG_HEARTBEAT` for the duration of the context."""

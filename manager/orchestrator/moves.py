@@ -17,6 +17,7 @@ from manager.queries.conditions import RUNS, condition_of, group_serves
 from manager.queries.nodes import is_silent
 from manager.queries.sidecars import main_task_of
 from manager.queries.tasks import (
+    awaits_stop_of,
     holds_slot,
     in_order,
     is_dirty,
@@ -60,8 +61,16 @@ def move(tx: Transaction, service: Service, task: Task, reason: StopReason, ids:
         wait = replace_task(tx, service, task, reason, ids, now)
         if wait is None or wait.awaited not in (Awaited.SUCCESSOR, Awaited.ROOM):
             return wait
+    _keep_successors_waiting(tx, service, task)
     _add_replacement(tx, service, tx.change(task, is_leaving=True), ids, now)
     return None
+
+
+def _keep_successors_waiting(tx: Transaction, service: Service, task: Task) -> None:
+    """Prevent that a rebalance's new task starts beside `task`, as it would once that is marked as leaving."""
+    for other in filter(holds_slot, neighbours(tx, task)):
+        if not other.replaces and awaits_stop_of(other, task) and _stops_first(tx, service, task):
+            tx.change(other, replaces=task.id)
 
 
 def reason_to_replace(view: View, service: Service, task: Task) -> StopReason:

@@ -17,7 +17,9 @@ def in_tier(seed: int):
     "seed",
     [
         in_tier(seed)
-        for seed in seeds("0-39,47,59,150,241,248,256,268,282,367,401,948,978,1100,1153,1190,1386,1775,1951,1971")
+        for seed in seeds(
+            "0-39,47,59,150,241,248,256,268,282,367,401,948,978,1100,1140,1153,1190,1270,1386,1775,1951,1971"
+        )
     ],
 )
 def test_mixed_features_keep_the_promises(seed: int) -> None:

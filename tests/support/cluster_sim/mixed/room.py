@@ -3,8 +3,8 @@
 from collections.abc import Collection
 from dataclasses import replace
 
-from core.model import Availability, Node, ServiceSpec, Task, TaskSpec, TransferStep, Volume
-from tests.support.cluster_sim.mixed.specs import CPU, cpus_of, has_missing_path, stops_first
+from core.model import Availability, Node, ServiceSpec, Task, TaskSpec, TaskState, TransferStep, Volume
+from tests.support.cluster_sim.mixed.specs import CPU, cpus_of, has_missing_path, place_of, stops_first
 from tests.support.cluster_sim.mixed.world import MixedWorld
 from tests.support.cluster_sim.volume_agent import names_of
 
@@ -29,12 +29,18 @@ def meets_placement(node: Node, spec: TaskSpec) -> bool:
 
 def nodes_for_successor(world: MixedWorld, task: Task, spec: TaskSpec) -> list[Node]:
     """Return the nodes that could run a task with `spec` as soon as `task` has stopped."""
-    others = [other for other in world.containers.running.values() if other.id != task.id]
+    others = [other for other in world.containers.running.values() if not _stops_with(world, other, task)]
     nodes = _nodes_with_data(world, spec, task.slot)
     if task.volumes:  # a drained node runs such tasks until their volume has moved
         nodes = [replace(node, spec=replace(node.spec, availability=Availability.ACTIVE)) for node in nodes]
     nodes = [node for node in nodes if suits(node, spec)]
     return [node for node in nodes if _reserved_on(node, others) + cpus_of(spec) <= _capacity(node)]
+
+
+def _stops_with(world: MixedWorld, other: Task, task: Task) -> bool:
+    """Return whether `other` is the task, or an earlier one of its slot that was told to stop too."""
+    is_stopping = (world.view.task(other.id) or other).desired_state >= TaskState.SHUTDOWN
+    return other.id == task.id or (is_stopping and place_of(other) == place_of(task))
 
 
 def fits_one_at_a_time(world: MixedWorld, specs: Collection[ServiceSpec]) -> bool:

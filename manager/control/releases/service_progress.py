@@ -302,14 +302,17 @@ class ServiceJudge:
         if self._status.phase not in (Phase.RUNNING, Phase.COMPLETE):
             return True
         starts = [self._ready_at(task) for task in self._new_tasks if not is_dead(task)]
-        if self._has_new_route_port():  # tasks that stay have not been checked on it, so the routers must try it
+        if self._has_untried_route():  # tasks that stay have not been checked with it, so the routers must try it
             starts.append(self._sent_at)
         return any(self._now < start + self._monitor for start in starts)
 
-    def _has_new_route_port(self) -> bool:
+    def _has_untried_route(self) -> bool:
+        """Return whether a route has a new port, or sends other paths to the tasks than before."""
         earlier = unpacked(self._release.specs).earlier.get(self._spec.name, self._spec)
-        known = {route.port for route in settings_of(earlier).routes}
-        return any(route.port not in known for route in settings_of(self._spec).routes)
+        ports = {route.port for route in settings_of(earlier).routes}
+        strips = {route.key: route.strip for route in settings_of(earlier).routes}
+        routes = settings_of(self._spec).routes
+        return any(route.port not in ports or strips.get(route.key, route.strip) != route.strip for route in routes)
 
     def _failure(self) -> ReleaseCause:
         """Return the cause with the task that has made the update fail, or else with the last failed task."""

@@ -5,9 +5,11 @@ import pytest
 from core.clock import SECOND
 from core.model import UpdateConfig
 from core.model.requests import Evidence, Regression, RequestOutcome
+from core.model.routes import Route
 from core.settings.releases import Cause, State
+from core.settings.routes import with_routes
 from tests.support.memory.releases import release_of, server
-from tests.unit.manager.control.releases.site import Site, app
+from tests.unit.manager.control.releases.site import PORT, Site, app
 
 OK, ERROR, HANG = RequestOutcome.SUCCESS, RequestOutcome.SERVER_ERROR, RequestOutcome.NO_RESPONSE
 STOP_FIRST = {"update": UpdateConfig(monitor=20 * SECOND), "labels": {"pyswarm.update.switch": "false"}}
@@ -148,3 +150,19 @@ def test_new_leader_allows_the_errors_of_a_page_that_was_always_broken():
     site.change_leader()
     serve(site, 2, paths)
     assert site.finish(2).state == State.SUCCEEDED
+
+
+@pytest.mark.parametrize(("outcome", "state"), [(OK, State.SUCCEEDED), (RequestOutcome.CLIENT_ERROR, State.REVERTED)])
+def test_change_of_strip_is_watched_although_the_tasks_stay(outcome, state):
+    def api(strip: bool):
+        return app(
+            "web", "web:1", labels=with_routes({}, [Route("shop.test", path="/api", port=PORT, strip=strip)], [])
+        )
+
+    site = Site()
+    site.deploy(api(strip=False))
+    for _ in range(10):
+        visit(site, {"GET /api": [OK] * 4, "GET /api/orders": [OK]})
+    site.send(api(strip=True))
+    serve(site, 2, {"GET /api": [outcome] * 4, "GET /api/orders": [outcome]})
+    assert site.finish(2).state == state

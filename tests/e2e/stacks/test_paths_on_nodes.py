@@ -17,7 +17,7 @@ DATA = f"{PROJECT}/data"
 
 def test_task_waits_for_the_node_with_its_folder() -> None:
     with new_hosts(managers=1, workers=1) as cluster:
-        cluster.form_with_defaults()
+        cluster.form()
         m1, w1 = cluster.hosts
         write_project(m1, db="./data:/data")
         w1.path(DATA).mkdir(parents=True)
@@ -44,7 +44,7 @@ def test_stack_of_the_last_release_keeps_its_tasks(tmp_path: Path) -> None:
             cluster.start_daemon_from(unpack(RELEASE_0_2, tmp_path / host.name), host.name)
             write_project(host, db="./data:/data")
             host.path(DATA).mkdir()
-        cluster.form("--release-policy=safe", *LONG_HEARTBEAT)
+        cluster.form(*LONG_HEARTBEAT)
         stack(m1, "deploy")
         (task,), (home,) = cluster.wait_running("shop_db", 1), places(cluster, "shop_db", 1)
         for host in (m1, w1):

@@ -22,7 +22,7 @@ QUICK_RESTART = {"restart_policy": {"delay": "0s"}}
 @pytest.fixture(scope="module")
 def cluster():
     with new_hosts(1, 2) as found:
-        found.form_with_defaults()
+        found.form()
         yield found
 
 

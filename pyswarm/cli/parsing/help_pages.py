@@ -187,8 +187,8 @@ _DEPENDENCIES = "id, label, name"
 _SERVICES = "id, label, mode, name, runtime"
 _TASKS = "desired-state, id, label, name, node, runtime, service"
 _EVENTS = (
-    "backup-target, certificate, config, container, daemon, event, gateway, image, label, network, node, notifier, "
-    "path, plugin, release, router, scope, secret, service, team, type, user, volume"
+    "backup-target, certificate, config, container, daemon, environment, event, gateway, image, label, network, node, "
+    "notifier, path, plugin, release, router, scope, secret, service, team, type, user, volume"
 )
 FILTERS = {
     "cert ls": _DEPENDENCIES,

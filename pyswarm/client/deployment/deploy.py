@@ -98,10 +98,9 @@ def _report_changes(
     entries = changed_services(release) if release else []
     for item in response.get("Objects") or ():
         reporter.info(f"{'Creating' if item['Action'] == Action.CREATE else 'Updating'} {item['Kind']} {item['Name']}")
-    changed = (
-        before[item["Name"]]["Spec"] for item in entries if item["Name"] in before and item["Action"] != Action.RUN
-    )
-    report_removed_routes(changed, desired.services, reporter)
+    changed = [item["Name"] for item in entries if item["Action"] != Action.RUN]  # a start keeps the routes
+    earlier_specs = [before[name]["Spec"] for name in changed if name in before]
+    report_removed_routes(earlier_specs, desired.services, reporter)
     _warn_of_removals(response, reporter)
     if started := sorted(item["Name"] for item in started_services(release)):
         reporter.info(f"Starting the stopped services: {', '.join(started)}")

@@ -53,7 +53,7 @@ def members_of(hosts: Cluster) -> Members:
 
 def start_with_pyswarm(hosts: Cluster, folder: Path) -> None:
     """Deploy the example, and copy its secrets to `folder`."""
-    hosts.form_with_defaults()
+    hosts.form()
     (folder / "port.yml").write_text(json.dumps({"services": {"db": {"ports": PORTS["db"]}}}))
     files = ("-c", str(EXAMPLE / "compose.yml"), "-c", str(folder / "port.yml"))
     variables = ("env", f"PATH={Path(PYSWARM).parent}:{os.defpath}", "DB_BASE_IMAGE=patroni-base")

@@ -13,7 +13,7 @@ from tempfile import TemporaryDirectory
 from benchmarks.report import publish
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from tests.e2e.teams.laptops import enable_gateway, new_token
-from tests.support.lab.cluster import new_hosts
+from tests.support.lab.cluster import SWARM_POLICY, new_hosts
 from tests.support.system.ssh import Laptop
 
 COMPOSE = "services: {web: {image: busybox, command: sleep 100000, deploy: {replicas: 2}}}"
@@ -28,7 +28,7 @@ COMMANDS = {
 def measure(folder: Path, rounds: int) -> dict[str, dict[str, float]]:
     laptop = Laptop(folder)
     with new_hosts(managers=1, workers=0) as cluster, laptop.sshd(cluster.host("m1")) as server:
-        cluster.form()
+        cluster.form(*SWARM_POLICY)
         enable_gateway(cluster)
         cluster.pyswarm("m1", "team", "create", "shop")
         cluster.pyswarm("m1", "user", "add", "deployer", "--grant", "deployer:shop", "--no-invitation")

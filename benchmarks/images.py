@@ -33,7 +33,7 @@ from pathlib import Path
 
 from benchmarks.report import publish, report_progress, summary
 from pyswarm.tools.dev import Host
-from tests.support.lab.cluster import PYSWARM, SLOW_HEARTBEAT, Cluster, accepts, end, fetch, new_hosts
+from tests.support.lab.cluster import PYSWARM, SLOW_HEARTBEAT, SWARM_POLICY, Cluster, accepts, end, fetch, new_hosts
 from tests.support.system.ssh import Laptop
 from tests.support.waiting import wait_for
 
@@ -189,7 +189,7 @@ def main() -> None:
     parser.add_argument("--megabytes", type=int, default=200, help="size of the image (default: %(default)s)")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as folder, new_hosts(3, 3, on_disk=True) as cluster:
-        cluster.form(*SLOW_HEARTBEAT, hosts=cluster.hosts[:NODES])
+        cluster.form(*SWARM_POLICY, *SLOW_HEARTBEAT, hosts=cluster.hosts[:NODES])
         user, manager = Laptop(Path(folder)), cluster.host("m1")
         with user.sshd(manager) as server, registry_on(cluster, manager) as registry:
             project = Project(Path(folder), cluster.hosts[NODES], user, server.url, registry)

@@ -24,7 +24,7 @@ from benchmarks.volumes import fill, load
 from pyswarm.tools.dev import Lab
 from pyswarm.tools.dev.init import ENGINE_SOCKET
 from tests.support.data.file_trees import mounted
-from tests.support.lab.cluster import CONFIG, HOST_NETWORK, LONG_HEARTBEAT, Cluster
+from tests.support.lab.cluster import CONFIG, HOST_NETWORK, LONG_HEARTBEAT, SWARM_POLICY, Cluster
 from tests.support.lab.databases import create_postgres, load_postgres
 from tests.support.servers.engine_api import EngineApi
 from tests.support.servers.repositories import CREDENTIALS
@@ -50,7 +50,7 @@ def cluster_on(filesystem: str) -> Iterator[Cluster]:
             lab.up(managers=1, workers=2)
             cluster = Cluster(lab)
             cluster.start_daemon_from(unpack(RELEASE_0_4, Path(folder, "source")), RELEASED)
-            cluster.form(*LONG_HEARTBEAT)
+            cluster.form(*SWARM_POLICY, *LONG_HEARTBEAT)
             cluster.pyswarm("m1", "secret", "create", "keys", "-", input=CREDENTIALS)
             cluster.pyswarm("m1", "volume", "target", "create", "folder", f"{folder}/backups", "--secret", "keys")
             yield cluster

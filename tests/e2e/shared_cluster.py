@@ -10,7 +10,7 @@ from core.settings.routes import ROUTER_NAME
 from pyswarm.client.errors import unless_not_found
 from pyswarm.client.router import read_router, update_router
 from pyswarm.tools.dev import OWN_FOLDER, Host
-from tests.support.lab.cluster import ENGINE_SOCKET, SWARM_POLICY, Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster import ENGINE_SOCKET, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.volumes import volumes
 from tests.support.servers.engine_api import EngineApi
 from tests.support.waiting import wait_for
@@ -35,7 +35,6 @@ class SharedCluster:
             self.take_hosts().form()
         assert self._cluster is not None
         if not self._new:
-            self._cluster.pyswarm("m1", "update", *SWARM_POLICY)  # a test may have formed the cluster with `init`
             self._new = _state(self._cluster)
         return self._cluster
 

@@ -29,7 +29,7 @@ ON_WORKERS = {"placement": {"constraints": ["node.role==worker"]}}
 def cluster(tmp_path_factory):
     backups = tmp_path_factory.mktemp("backups")
     with new_hosts(managers=3, workers=2) as cluster:
-        cluster.form("--release-policy", "safe", "--release-history", "5")
+        cluster.form("--release-history", "5")
         cluster.pyswarm("m1", "secret", "create", "keys", "-", input=CREDENTIALS)
         cluster.pyswarm("m1", "volume", "target", "create", "offsite", str(backups), "--secret", "keys")
         yield cluster

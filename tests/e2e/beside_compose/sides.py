@@ -92,7 +92,7 @@ class Pyswarm(Side):
         self.source = source
         self.deploy_flags: list[str] = []
         cluster.start_daemon_from(source, "m1")
-        cluster.form_with_defaults()
+        cluster.form()
 
     def restart(self) -> bool:
         return self._run("stack", "restart", STACK)

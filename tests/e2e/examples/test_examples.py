@@ -40,7 +40,7 @@ def cluster() -> Iterator[Cluster]:
             host.run("sh", "-c", DAEMON)
         for host in hosts.hosts:
             wait_for(f"the daemon of {host.name} answers", hosts.api(host.name).is_up, timeout=180)
-        hosts.form("--release-policy", "safe")
+        hosts.form()
         hosts.pyswarm("m1", "node", "update", "--label-add", "data=votes", "m1")
         loading.result()
         yield hosts

@@ -28,7 +28,7 @@ def hosts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     build_images(str(BASE))
     with new_hosts(managers=1, workers=2) as hosts:
         load_images(hosts, dict.fromkeys(NODES, (str(BASE),)))
-        hosts.form_with_defaults()
+        hosts.form()
         Shop(hosts, tmp_path_factory.mktemp("shop")).deploy({"web": web("1", deploy={"mode": "global"})})
         variables = (f"ADDRESS={FLOATING}", f"BASE_IMAGE={BASE.name}")
         deploy = (PYSWARM, "stack", "deploy", "--resolve-image=never", "entry")

@@ -23,7 +23,7 @@ def hosts() -> Iterator[Cluster]:
     build_images(_IMAGE)
     with new_hosts(managers=3, workers=0) as hosts:
         load_images(hosts, {name: [_IMAGE] for name in _NODES})
-        hosts.form_with_defaults()
+        hosts.form()
         deploy(hosts, "m1")
         wait_for("the Sentinels know all members", lambda: all(knows_all(hosts, name) for name in _NODES))
         yield hosts

@@ -32,7 +32,7 @@ def cluster_with(*images: str, workers: int = 0) -> Iterator[Cluster]:
     build_images(*images)
     with new_hosts(managers=1, workers=workers, on_disk=True) as cluster:
         load_images(cluster, {host.name: images for host in cluster.hosts})
-        cluster.form_with_defaults()
+        cluster.form()
         yield cluster
 
 

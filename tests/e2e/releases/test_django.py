@@ -69,7 +69,7 @@ def project(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Project]:
     with new_hosts(managers=1, workers=1, on_disk=True, native=["w1"]) as cluster:
         load_postgres(cluster)
         load_images(cluster, {"m1": [base]})
-        cluster.form("--release-policy", "safe")
+        cluster.form()
         with (laptop := Laptop(folder)).sshd(cluster.host("m1")) as server:
             project = Project(cluster, laptop, server.url, folder / "shop")
             project.write("0")

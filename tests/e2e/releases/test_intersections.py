@@ -36,7 +36,7 @@ UNTIL_TOLD = "until [ -e /end ]; do sleep 0.2; done"
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
     with new_hosts(managers=1, workers=1) as cluster:
-        cluster.form_with_defaults()
+        cluster.form()
         yield cluster
 
 

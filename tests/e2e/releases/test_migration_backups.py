@@ -32,7 +32,7 @@ def test_failed_migration_is_undone_and_none_runs_without_a_backup(tmp_path: Pat
         add_target(cluster, tmp_path / "offsite", "shop_data", "shop_log")
 
         def deploy(migration: str) -> str:
-            command = ("stack", "deploy", "--release-policy=safe", "--resolve-image=never", "-c", "-", "shop")
+            command = ("stack", "deploy", "--resolve-image=never", "-c", "-", "shop")
             return cluster.pyswarm("m1", *command, input=stack_with(migration), check=False)
 
         def rows() -> list[str]:

@@ -96,7 +96,7 @@ def test_server_and_database_are_updated_and_reverted_with_a_daemon_of_0_5(tmp_p
 
     with new_hosts(managers=1, workers=1) as cluster:
         cluster.start_daemon_from(unpack(RELEASE_0_5, tmp_path / "released"), old_host)
-        cluster.form_with_defaults()
+        cluster.form()
         shop = Shop(cluster, tmp_path)
         address = cluster.host("m1").address
         deploy("1")

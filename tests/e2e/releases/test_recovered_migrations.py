@@ -27,7 +27,7 @@ services:
 
 def test_only_the_migration_of_the_serving_release_runs_and_after_its_database(tmp_path):
     with new_hosts(1, 0) as cluster:
-        cluster.form("--release-policy", "safe")
+        cluster.form()
         out = cluster.host("m1").path("/srv/host")
         file = tmp_path / "compose.yml"
         for name, version in (("good", "1"), ("reverted", "1"), ("reverted", "2")):

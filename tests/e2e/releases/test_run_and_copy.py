@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.releases.one_offs import SERVICES, deploy_shop, jobs
-from tests.support.lab.cluster import SWARM_POLICY, new_hosts
+from tests.support.lab.cluster import new_hosts
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 
@@ -13,7 +13,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 def test_command_reads_a_copied_file_and_its_result_is_copied_back(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("copied ")
     with new_hosts(1, 1, native=["w1"]) as cluster:
-        cluster.form(*SWARM_POLICY)
+        cluster.form()
         deploy_shop(cluster)
         host = cluster.host("m1")
         for name in SERVICES:

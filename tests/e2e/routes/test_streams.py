@@ -40,7 +40,6 @@ def test_websocket_reconnects_to_the_new_task_during_the_watch(tmp_path: Path) -
     file = tmp_path / "compose.yml"
     with new_hosts(1, 0) as cluster:
         cluster.form()
-        cluster.pyswarm("m1", "update", "--release-policy=safe")
         deploy(cluster, file, "100ms")
         tasks = asyncio.run(tasks_of_a_client(cluster, file))
         assert sorted(tasks) == sorted(task["ID"] for task in cluster.running("shop_chat"))

@@ -37,7 +37,7 @@ def test_tasks_run_where_the_project_is_and_stay_with_their_folder(cluster: Clus
     wait_for("w1 reports its copy", lambda: cluster.pyswarm("m1", *listing) == expected)
     drained = cluster.pyswarm("m1", "node", "update", "--availability", "drain", "m2")
     assert f"{PROJECT}/data stays on m2, so the tasks of shop_db stop" in drained
-    assert places(cluster, "shop_web", 1) == ["w1"]
+    wait_for("the task has moved", lambda: places(cluster, "shop_web", 1) == ["w1"])
     advice = f"{PROJECT}/data is on m2, whose availability is drain"
     wait_for("the advice", lambda: advice in cluster.pyswarm("m1", "service", "explain", "shop_db", check=False))
     assert not any(w1.path(f"{PROJECT}/data").iterdir())

@@ -72,5 +72,5 @@ def test_written_folder_is_filled_once_and_shared(cluster, project):
 
 def test_user_can_write_to_a_new_folder(project):
     project.service("app", "./state:/state", user="472")
-    project.run("deploy", "--release-policy=safe")
+    project.run("deploy")
     assert project.shell("app", "touch /state/file; stat -c '%u %a' /state") == "472 755\n"

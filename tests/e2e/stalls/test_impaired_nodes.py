@@ -38,7 +38,7 @@ def services(version: str) -> dict[str, Any]:
 @pytest.fixture
 def nodes() -> Iterator[Cluster]:
     with new_hosts(managers=1, workers=2, disk_size=4 << 30) as cluster:
-        cluster.form_with_defaults()
+        cluster.form()
         yield cluster
 
 

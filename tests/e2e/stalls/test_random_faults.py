@@ -159,7 +159,7 @@ def shop_cluster(folder: Path) -> Iterator[Cluster]:
     build_images(*IMAGES)
     with new_hosts(managers=len(NODES), workers=0) as cluster:
         load_images(cluster, dict.fromkeys(NODES, IMAGES))
-        cluster.form_with_defaults()
+        cluster.form()
         try:
             yield cluster
         finally:

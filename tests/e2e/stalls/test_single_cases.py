@@ -29,14 +29,14 @@ EARLIEST_REPLACEMENT = 18
 def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     if request.param == "managers":
         with new_hosts(managers=3, workers=0) as cluster:
-            cluster.form_with_defaults()
+            cluster.form()
             yield cluster
         return
     source = unpack(RELEASED_WORKERS[request.param], tmp_path_factory.mktemp("released"))
     with new_hosts(managers=1, workers=2) as cluster:
         cluster.start_daemon_from(source, "w1")
         cluster.start_daemon_from(source, "w2")
-        cluster.form_with_defaults()
+        cluster.form()
         assert cluster.nodes()["w1"]["Description"]["PyswarmVersion"] == version_in(source)
         cluster.pyswarm("m1", "node", "update", "--availability", "pause", "m1")  # so the workers get all tasks
         yield cluster

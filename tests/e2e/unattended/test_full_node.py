@@ -29,7 +29,7 @@ services:
 
 def deploy(cluster: Cluster, file: Path, version: int) -> None:
     file.write_text(COMPOSE.format(version=version))
-    flags = ("--release-policy", "safe", "--resolve-image", "never", "-c", str(file))
+    flags = ("--resolve-image", "never", "-c", str(file))
     m1 = cluster.host("m1")
     print(m1.run(PYSWARM, "stack", "deploy", *flags, "shop", timeout=300).stdout.decode())
     wait_for(f"version {version} serves", ignoring_errors(lambda: fetch(m1.address, 8080).strip() == str(version)))

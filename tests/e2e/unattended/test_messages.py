@@ -50,7 +50,7 @@ def test_ten_faults_give_ten_messages_and_ten_all_clears(tmp_path: Path) -> None
     with new_hosts(managers=3, workers=1, disk_size=1 << 30) as cluster, ExitStack() as stack:
         hook, mail = stack.enter_context(web_hook(GATEWAY)), stack.enter_context(mail_server(GATEWAY))
         pebble = stack.enter_context(run_pebble(GATEWAY))
-        cluster.form("--release-policy", "safe")
+        cluster.form()
         cluster.pyswarm("m1", "router", "update", *pebble.flags, "--acme-accept-terms")
         add_target(cluster, own, "_cluster")
         cluster.pyswarm("m1", "update", "--backup", "own every=1d")

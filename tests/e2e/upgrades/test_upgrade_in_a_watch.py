@@ -54,7 +54,7 @@ def test_release_of_0_5_succeeds_after_the_upgrade_and_no_task_restarts(tmp_path
     with new_hosts(managers=1, workers=2) as cluster, recording(cluster, tmp_path) as log:
         for host in cluster.hosts:
             cluster.start_daemon_from(source, host.name)
-        cluster.form_with_defaults()
+        cluster.form()
         shop = Shop(cluster, tmp_path)
         old_admin = Command(cluster.host("m1"), source)
         new_admin = Command(cluster.host("m1"))

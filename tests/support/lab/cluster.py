@@ -65,7 +65,7 @@ SLOW_HEARTBEAT = ("--dispatcher-heartbeat", "3s")
 LONG_HEARTBEAT = ("--dispatcher-heartbeat", "20s")
 """Keeps a node ready while its daemon restarts, so that its tasks get no replacements."""
 SWARM_POLICY = ("--release-policy", "swarm", "--release-history", "0")
-"""The settings of an upgraded cluster, with which deployments are quick. Tests of `safe` give their own flags."""
+"""The settings of an upgraded cluster, which deploys like Docker Swarm."""
 SILENCE = 10.0
 """A node is down after this many seconds without a heartbeat, also with `SLOW_HEARTBEAT`."""
 
@@ -73,8 +73,6 @@ SILENCE = 10.0
 class Cluster:
     def __init__(self, lab: Lab) -> None:
         self.lab = lab
-        self._without_releases: set[str] = set()
-        """The hosts whose daemons were started from a version that refuses SWARM_POLICY."""
 
     def host(self, name: str) -> Host:
         return self.lab.host(name)
@@ -115,10 +113,7 @@ class Cluster:
         return subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
     def init(self, name: str = "m1", *arguments: str) -> None:
-        self.pyswarm(name, "init", "--advertise-addr", self.host(name).address, *self._policy(name), *arguments)
-
-    def _policy(self, name: str) -> Sequence[str]:
-        return () if name in self._without_releases else SWARM_POLICY
+        self.pyswarm(name, "init", "--advertise-addr", self.host(name).address, *arguments)
 
     def token(self, role: str, manager: str = "m1") -> str:
         token: str = self.api(manager).get("/swarm")["JoinTokens"][role.capitalize()]
@@ -152,22 +147,13 @@ class Cluster:
     def start_daemon_from(self, source: Path, name: str) -> None:
         """Start the host's daemon with the code in the folder `source`, and wait until it answers."""
         package = "pyswarm.node" if (source / "pyswarm/node").exists() else "pyswarm.daemon"  # moved after 0.2.0
-        if (source / "core").exists() and not (source / "core/model/releases.py").exists():
-            self._without_releases.add(name)
         start = f"from {package}.launch import detached; detached({DEFAULT_SOCKET!r})"
         self.host(name).run("env", f"PYTHONPATH={source}", sys.executable, "-P", "-c", start)
         wait_for(f"the daemon of {name} answers", self.api(name).is_up)
 
     def form(self, *settings: str, hosts: Sequence[Host] = ()) -> None:
         """Create a cluster of `hosts`, by default of all: m1, m2, ... are managers, and w1, w2, ... are workers."""
-        self._form(hosts or self.hosts, (*self._policy("m1"), *settings))
-
-    def form_with_defaults(self, hosts: Sequence[Host] = ()) -> None:
-        """Do the same as `form` with a user's default settings, so without SWARM_POLICY."""
-        self._form(hosts or self.hosts, ())
-
-    def _form(self, hosts: Sequence[Host], settings: Sequence[str]) -> None:
-        names = [host.name for host in hosts]
+        names = [host.name for host in hosts or self.hosts]
         self.start_daemons(*names)
         self.pyswarm("m1", "init", "--advertise-addr", self._advertised("m1"), *settings)
         for name in names[1:]:

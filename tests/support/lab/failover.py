@@ -232,6 +232,6 @@ def hosts() -> Iterator[Cluster]:
 @pytest.fixture(scope="module")
 def site(hosts: Cluster) -> Iterator[Site]:
     servers = {node: hosts.host(node) for node in NODES}
-    hosts.form_with_defaults(list(servers.values()))
+    hosts.form(hosts=list(servers.values()))
     with deployed_site(servers, [host.address for host in servers.values()]) as found:
         yield found

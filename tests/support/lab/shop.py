@@ -158,5 +158,5 @@ class Shop:
 def safe_cluster(managers: int = 3) -> Iterator[Cluster]:
     """Create a cluster with the policy `safe`, and with a native worker."""
     with new_hosts(managers=managers, workers=1, native=["w1"]) as cluster:
-        cluster.form_with_defaults()
+        cluster.form()
         yield cluster

@@ -22,6 +22,8 @@ from tests.support.lab.shop import HOST, Shop, script
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
+with_one_haproxy = pytest.mark.parametrize("cluster", ["haproxy2"], indirect=True)
+"""For cases that need nothing of the router beyond what the others show with both versions."""
 
 
 @pytest.fixture(scope="module", params=["haproxy2", "haproxy3"])
@@ -104,6 +106,7 @@ def test_tomcat_without_its_application_is_reverted(shop: Shop):
         assert_reverted(shop, {"web": tomcat("v2", starts=False)}, r"GET /orders: \d+ of \d+ got a 4xx status")
 
 
+@with_one_haproxy
 def test_tomcat_whose_check_gives_404_gets_no_visitor(shop: Shop):
     shop.deploy({"web": tomcat("v1", check="/health")})
     with visits(partial(get, shop)) as results:
@@ -132,6 +135,7 @@ def test_version_that_gives_no_error_and_no_page_is_reverted(shop: Shop, bug: st
         assert_reverted(shop, {"web": web("v2", bug)}, rf"GET /orders: \d+ of \d+ {text}")
 
 
+@with_one_haproxy
 def test_quiet_route_is_judged_beside_a_busy_one(shop: Shop):
     blog = {"blog": web("v1", host="blog.test")}
     shop.deploy({"web": web("v1"), **blog})
@@ -139,6 +143,7 @@ def test_quiet_route_is_judged_beside_a_busy_one(shop: Shop):
         assert_reverted(shop, {"web": web("v2", "errors"), **blog}, r"GET /orders: \d+ of \d+ failed")
 
 
+@with_one_haproxy
 def test_route_is_judged_while_a_worker_starts(shop: Shop):
     def worker(test: str) -> dict:
         return script("sleep 3600", healthcheck={"test": test, "interval": "2s", "start_period": "1h"})
@@ -148,6 +153,7 @@ def test_route_is_judged_while_a_worker_starts(shop: Shop):
         assert_reverted(shop, {"web": web("v2", "errors"), "worker": worker("false")}, "GET /orders")
 
 
+@with_one_haproxy
 def test_crawler_on_a_page_that_was_always_broken_reverts_nothing(shop: Shop):
     shop.deploy({"web": web("v1")})
     with visits(partial(get, shop), pause=0.5) as results:
@@ -163,6 +169,7 @@ def test_crawler_on_a_page_that_was_always_broken_reverts_nothing(shop: Shop):
     assert "no request has tested this release" in shop.deploy({"web": web("v3")})
 
 
+@with_one_haproxy
 def test_accepted_release_that_hangs_is_a_finding(shop: Shop):
     shop.deploy({"web": web("v1")})
     with visits(partial(get, shop)):

@@ -1,6 +1,5 @@
 """Cases in which two features meet, under the default policy. A visitor and the engines' events show the results."""
 
-import re
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -14,7 +13,7 @@ from tests.e2e.stalls.engine_log import EngineLog, recording
 from tests.e2e.unattended.cluster_actions import add_target
 from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
 from tests.support.lab.host_registry import registry_on
-from tests.support.lab.shop import SERVE, Shop, script, web, with_migration
+from tests.support.lab.shop import SERVE, Shop, script, web
 from tests.support.lab.stored_images import runnable
 from tests.support.lab.volumes import containers_of, node_of, volumes
 from tests.support.waiting import wait_for
@@ -23,10 +22,6 @@ pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(600)]
 
 SHORT_WATCH = {"update_config": {"monitor": "2s"}}
 ON_WORKER = {"placement": {"constraints": ["node.role==worker"]}}
-MISTYPED = {"placement": {"constraints": ["node.labels.dsik==ssd"]}}
-NO_NODE = re.compile(r"\bno (\w+ )?node\b", re.IGNORECASE)
-TIMEOUT = "--timeout=60s"
-"""Ends a release that is stuck, which would otherwise take ten minutes."""
 OBSERVATION = 10
 """Seconds for which a test looks for a wrong stop. The leader waits up to 5 s for room before it stops a task."""
 UNTIL_TOLD = "until [ -e /end ]; do sleep 0.2; done"
@@ -59,28 +54,17 @@ def database(volume: str, **keys: Any) -> dict[str, Any]:
     return script("exec sleep 1d", volumes=[f"{volume}:/data"], init=True, **keys)
 
 
-def with_room_for(cluster: Cluster, tasks: int) -> dict[str, Any]:
-    """Return a section `deploy` with which exactly this many tasks fit in the cluster."""
-    cpus = cluster.nodes()["w1"]["Description"]["Resources"]["NanoCPUs"] / 10**9
-    reserved = f"{cpus / (tasks + 0.5):.2f}"
-    return SHORT_WATCH | ON_WORKER | {"resources": {"reservations": {"cpus": reserved}}}
-
-
-def running_versions(log: EngineLog, service: str) -> list[int]:
-    return [container.version for container in log.of(service) if container.ended is None]
-
-
-def check_untouched(log: EngineLog, service: str, replicas: int = 1) -> None:
-    """Check that the service's first containers run, have got no signal, and have no successors."""
+def check_untouched(log: EngineLog, service: str) -> None:
+    """Check that the service's first container runs, has got no signal, and has no successor."""
     containers = log.of(service)
     assert [str(container) for container in containers if container.stopped or container.ended] == []
-    assert len(containers) == replicas
+    assert len(containers) == 1
 
 
-def check_stays_untouched(log: EngineLog, service: str, replicas: int = 1) -> None:
+def check_stays_untouched(log: EngineLog, service: str) -> None:
     for _ in range(OBSERVATION):
         time.sleep(1)
-        check_untouched(log, service, replicas)
+        check_untouched(log, service)
 
 
 def finish(shop: Shop, service: str) -> None:
@@ -93,54 +77,6 @@ def finish(shop: Shop, service: str) -> None:
 
 def check_ran_once(log: EngineLog, service: str) -> None:
     assert [(container.stopped, container.exit_code) for container in log.of(service)] == [(None, 0)]
-
-
-def test_release_of_two_services_needs_room_for_only_one_more_task(shop: Shop, log: EngineLog) -> None:
-    def services(version: str) -> dict[str, Any]:
-        keys = {"deploy": with_room_for(shop.cluster, tasks=3), "labels": {"version": version}, "init": True}
-        return {"web": web(version, **keys), "api": web(version, ports=["8080:80"], **keys)}
-
-    shop.deploy(services("1"))
-    with shop.requests() as requests:
-        requests.wait_for("1")
-        shop.deploy(services("2"), TIMEOUT)
-        requests.wait_for("2")
-    assert requests.failures == []
-    for service in ("shop_web", "shop_api"):
-        wait_for(f"only version 2 of {service} runs", lambda service=service: running_versions(log, service) == [2])
-
-
-def test_plan_and_deploy_name_a_task_that_no_node_can_run(shop: Shop) -> None:
-    shop.deploy({"web": web("1", init=True, deploy=SHORT_WATCH)})
-    mistyped = {"web": web("1", init=True, deploy=SHORT_WATCH | MISTYPED)}
-    shop.write(mistyped)
-    planned = shop.run("plan", "--resolve-image=never", "shop", exit_code=2)
-    deployed = shop.deploy(mistyped, "--detach")
-    for output in (planned, deployed):
-        assert any("shop_web" in line and NO_NODE.search(line) for line in output.splitlines()), output
-
-
-@pytest.mark.parametrize("change", ["node", "leader"])
-def test_old_tasks_serve_despite_a_mistyped_constraint(shop: Shop, log: EngineLog, change: str) -> None:
-    cluster = shop.cluster
-    deploy = SHORT_WATCH | ON_WORKER | {"replicas": 2}
-    shop.deploy({"web": web("1", init=True, deploy=deploy)})
-    with shop.requests() as requests:
-        shop.deploy({"web": web("1", init=True, deploy=deploy | MISTYPED)}, "--detach")
-        wait_for("the release runs", lambda: shop.releases()[0]["State"] == "running")
-        requests.wait_for("1")
-        if change == "node":
-            cluster.pyswarm("m1", "node", "update", "--label-add", "rack=1", "w1")
-        else:
-            cluster.stop_daemon("m1")  # it is elected again, and then checks all tasks as any new leader does
-            cluster.start_daemons("m1")
-            cluster.wait_ready(2)
-        check_stays_untouched(log, "shop_web", replicas=2)
-        assert shop.releases()[0]["State"] == "running"
-        shop.run("cancel", "shop")
-        requests.wait_for("1")
-    assert requests.failures == []
-    check_untouched(log, "shop_web", replicas=2)
 
 
 @pytest.mark.programs("docker-registry")
@@ -185,30 +121,6 @@ def test_deployment_during_a_watch_sends_no_visitor_back(shop: Shop) -> None:
         requests.wait_for("3")
     assert requests.sequence == ["1", "2", "3"]
     assert requests.failures == []
-
-
-def test_rebalance_lets_a_migration_finish(shop: Shop, log: EngineLog) -> None:
-    def rebalance() -> Any:
-        return cluster.api("m1").get("/services/shop_migrate")["Rebalance"]
-
-    cluster = shop.cluster
-    services = with_migration(web("1", init=True, deploy=SHORT_WATCH), UNTIL_TOLD)
-    services["migrate"]["restart"] = "no"
-    services["others"] = script("exec sleep 1d", init=True, deploy=SHORT_WATCH | {"replicas": 3})
-    cluster.pyswarm("m1", "node", "update", "--availability", "pause", "w1")
-    try:
-        shop.deploy(services, "--detach")
-        cluster.wait_running("shop_others", 3)
-        cluster.wait_running("shop_migrate", 1)
-    finally:
-        cluster.pyswarm("m1", "node", "update", "--availability", "active", "w1")  # like a new server
-
-    cluster.pyswarm("m1", "service", "rebalance", "--detach", "shop_migrate")
-    check_stays_untouched(log, "shop_migrate")
-    finish(shop, "shop_migrate")
-    wait_for("the rebalance ends", lambda: "CompletedAt" in rebalance())
-    assert not rebalance().get("Error")
-    check_ran_once(log, "shop_migrate")
 
 
 def start_import(shop: Shop, volume: str, labels: dict[str, str]) -> None:

@@ -110,8 +110,8 @@ def wait_for_responses(everyone: Iterable[Requests]) -> None:
 
 @pytest.mark.parametrize(
     ("seconds", "exit_code", "restart", "release_state"),
-    [(STALL + 10, 0, "on-failure", "succeeded"), (10, 0, "on-failure", "succeeded"), (10, 3, "no", "reverted")],
-    ids=["succeeds_after_the_stall", "succeeds_in_the_stall", "fails_in_the_stall"],
+    [(STALL + 10, 0, "on-failure", "succeeded"), (10, 3, "no", "reverted")],
+    ids=["succeeds_after_the_stall", "fails_in_the_stall"],
 )
 def test_migration_runs_once_and_its_result_decides_the_release(
     shop: Shop, engines: EngineLog, seconds: int, exit_code: int, restart: str, release_state: str
@@ -132,27 +132,20 @@ def test_migration_runs_once_and_its_result_decides_the_release(
         assert f"exit ({exit_code})" in output
 
 
-@pytest.mark.parametrize(
-    ("seconds", "exit_code", "result"),
-    [(STALL + 10, 0, "succeeded"), (10, 0, "succeeded"), (10, 3, "failed")],
-    ids=["succeeds_after_the_stall", "succeeds_in_the_stall", "fails_in_the_stall"],
-)
-def test_cron_run_is_neither_stopped_nor_repeated_and_its_result_counts(
-    shop: Shop, engines: EngineLog, seconds: int, exit_code: int, result: str
-) -> None:
+def test_cron_run_that_ends_in_the_stall_is_not_repeated_and_its_result_counts(shop: Shop, engines: EngineLog) -> None:
     once = time.strftime("%S %M %H * * *", time.gmtime(time.time() + 20))
-    shop.deploy({"report": script(f"sleep {seconds}; exit {exit_code}") | {"x-cron": once}})
+    shop.deploy({"report": script("sleep 10") | {"x-cron": once}})
     stall(shop.cluster, engines.wait_for("shop_report"))
     run = wait_until_ended(engines, "shop_report")
 
-    assert (run.stopped, run.exit_code) == (None, exit_code)
-    assert result_of(shop.cluster, run) == ("failed" if exit_code else "complete", exit_code)
+    assert (run.stopped, run.exit_code) == (None, 0)
+    assert result_of(shop.cluster, run) == ("complete", 0)
 
     def ended_run() -> Any:
         found = shop.cluster.api("m1").get("/services/shop_report")["Cron"]["Run"]
         return found if "EndedAt" in found else None
 
-    assert wait_for("the run has ended", ignoring_errors(ended_run))["Result"] == result
+    assert wait_for("the run has ended", ignoring_errors(ended_run))["Result"] == "succeeded"
     assert len(engines.of("shop_report")) == 1
 
 

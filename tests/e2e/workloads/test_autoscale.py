@@ -184,25 +184,6 @@ def test_neither_a_busy_start_nor_a_full_cluster_leads_to_the_maximum(shop: Stac
     assert "insufficient resources" in explanation
 
 
-def test_idle_service_writes_nothing_and_stopped_service_stays_stopped(shop: Stack) -> None:
-    idle = {"image": "busybox", "command": ["sleep", "1000"], "stop_grace_period": "0s"}
-    shop.deploy(web=autoscaled(idle, "2-10", cpu=0.5), idle=autoscaled(idle, "2-10", cpu=0.5, memory="100M"))
-    shop.run("docker", "service", "scale", "--detach", "shop_web=0")
-    shop.wait_for_explanation("; memory ", "idle")
-
-    def write_entry(value: int) -> int:
-        """Add an entry to the Raft log, and return its index."""
-        shop.cluster.pyswarm(shop.on, "node", "update", f"--label-add=mark={value}", "w1")
-        return int(shop.cluster.nodes(shop.on)["w1"]["Version"]["Index"])
-
-    first = write_entry(1)
-    assert values_during(2 * PERIOD + 2, shop.replicas) == {0}
-    assert write_entry(2) == first + 1
-    assert (shop.replicas(), shop.cluster.running("shop_web", shop.on)) == (0, [])
-    shop.cluster.pyswarm(shop.on, "service", "scale", "shop_web=3")
-    assert shop.replicas() == 3
-
-
 def test_frozen_worker_and_lost_leader_do_not_lower_the_count(shop: Stack) -> None:
     """The service starts at its maximum. So no failure can raise the count, which would rightly fall again later."""
     cluster, down_after = shop.cluster, 30

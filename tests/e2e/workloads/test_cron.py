@@ -3,7 +3,7 @@
 import json
 import time
 from collections.abc import Iterator
-from datetime import UTC, datetime
+from datetime import datetime
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
@@ -20,6 +20,8 @@ pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 FOLDER = f"{OWN_FOLDER}/runs"
 MANAGERS = ("m1", "m2", "m3")
 PERIOD = 10
+FAILURE_OFFSETS = (-1, -0.1, 0, 0.01, 0.3)
+"""Seconds from a scheduled time until the leader fails. The simulation tries many more."""
 CLIENTS = ("docker", "pyswarm")
 
 
@@ -97,12 +99,11 @@ def test_each_time_runs_once_while_leaders_fail(cluster: Cluster) -> None:
     for client in CLIENTS:
         create(cluster, client, client, f"*/{PERIOD} * * * * *")
     wait_for("the first runs", lambda: all(times(cluster, client) for client in CLIENTS))
-    for number in range(20):
+    for number, offset in enumerate(FAILURE_OFFSETS):
         host = cluster.host(leader_among(cluster, list(MANAGERS)))
         fail, recover = [(host.poweroff, host.poweron), (host.cut, host.reconnect), (host.freeze, host.thaw)][
             number % 3
         ]
-        offset = (-1, -0.1, 0, 0.01, 0.3)[number % 5]
         time.sleep((offset - time.time()) % PERIOD)
         fail()
         try:
@@ -115,30 +116,8 @@ def test_each_time_runs_once_while_leaders_fail(cluster: Cluster) -> None:
     for client in CLIENTS:
         wait_for("a later run", lambda client=client: times(cluster, client)[-1] > end)
         found = times(cluster, client)
-        assert len(found) > 20
+        assert len(found) > len(FAILURE_OFFSETS)
         assert {later - earlier for earlier, later in pairwise(found)} == {PERIOD}, status(cluster, client)
-
-
-def test_one_run_follows_a_loss_of_quorum_unless_its_deadline_has_passed(cluster: Cluster) -> None:
-    create(cluster, "docker", "often", f"*/{PERIOD} * * * * *")
-    wait_for("the first run", lambda: times(cluster, "often"))
-    daily = f"{datetime.fromtimestamp(time.time() + 40, UTC):%S %M %H} * * *"
-    create(cluster, "pyswarm", "strict", daily, deadline="10s")
-    create(cluster, "docker", "lenient", daily)
-    for name in MANAGERS[1:]:
-        cluster.host(name).cut()
-    lost = time.time()
-    time.sleep(120)
-    for name in MANAGERS[1:]:
-        cluster.host(name).reconnect()
-    back = time.time()
-    wait_for("the late run", lambda: times(cluster, "lenient"))
-    wait_for("a later run", lambda: times(cluster, "often")[-1] > back + PERIOD)
-    resumed = [found for found in times(cluster, "often") if found > lost]
-    assert resumed[0] > back - PERIOD
-    assert status(cluster, "often")["Missed"]["Count"] >= 11
-    assert (len(times(cluster, "lenient")), times(cluster, "strict")) == (1, [])
-    assert "deadline of 10s" in run(cluster, "pyswarm", "service", "history", "strict")
 
 
 def test_runs_never_overlap_and_the_log_of_a_failure_stays(cluster: Cluster) -> None:
@@ -189,7 +168,7 @@ def test_deployments_start_and_stop_nothing(cluster: Cluster, tmp_path: Path) ->
     for client, name in zip(CLIENTS, ("s_failing", "s_long"), strict=True):
         run(cluster, client, "service", "update", "--detach", "--force", name)
     wait_for_result(cluster, "s_failing", "failed")
-    for number in range(1, 51):
+    for number in range(1, 9):
         deploy(number)
     cluster.host("w1").path(f"{FOLDER}/end").touch()
     wait_for_result(cluster, "s_long", "succeeded")

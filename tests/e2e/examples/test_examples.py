@@ -130,6 +130,7 @@ async def test_votes_are_counted_and_posts_are_served_before_and_after_a_node_is
 
     lost = next(name for name in ("w1", "w2") if name in node_names(applications, "vote_vote"))
     assert lost in node_names(applications, "blog_wordpress")
+    applications.shorten_waits()
     applications.host(lost).poweroff()
     remaining = [host for host in hosts if host.name != lost]
     vote_has_moved = ignoring_errors(lambda: has_moved("vote_worker", 1) and has_moved("vote_vote", 2))
@@ -141,8 +142,7 @@ async def test_votes_are_counted_and_posts_are_served_before_and_after_a_node_is
     for browser.node.host in remaining:
         assert POST in await browser.get(path)
 
-    # This replica waits five minutes for the node that has its unnamed volume. The other one has served meanwhile.
-    assert not has_moved("blog_wordpress", 2)
-    wait_for("WordPress has been replaced", ignoring_errors(lambda: has_moved("blog_wordpress", 2)), timeout=420)
+    # This replica first waits for the node that has its unnamed volume.
+    wait_for("WordPress has been replaced", ignoring_errors(lambda: has_moved("blog_wordpress", 2)), timeout=180)
     for browser.node.host in remaining * 2:
         assert POST in await browser.get(path)

@@ -18,14 +18,14 @@ def version(number: str, text: str = SERVE) -> dict[str, Any]:
 
 
 def test_update_follows_its_migration_and_a_broken_release_gets_no_request(cluster: Cluster, tmp_path: Path) -> None:
-    shop, safe = Shop(cluster, tmp_path), "--release-policy=safe"
-    shop.deploy(version("1"), safe)
+    shop = Shop(cluster, tmp_path)
+    shop.deploy(version("1"))
     with steady_requests(cluster.host("m1").address, PORT, host="") as requests:
-        output = shop.deploy(version("2", f"sleep 1; {SERVE}"), safe)
+        output = shop.deploy(version("2", f"sleep 1; {SERVE}"))
         assert output.index("shop_web: waits for shop_migrate") < output.index("shop_migrate: complete")
         assert "Release 2 succeeded" in output
         tasks = shop.running()
-        output = shop.deploy(version("3", "echo No module named coupons; exit 3"), safe, exit_code=1)
+        output = shop.deploy(version("3", "echo No module named coupons; exit 3"), exit_code=1)
         assert "| No module named coupons" in output
         assert "Release 3 was reverted: release 2 serves" in output
         requests.wait_for("2")

@@ -19,9 +19,15 @@ services:
     post_start:
       - command: sh -c "test -c /dev/mine && hostname > /www/name"
     pre_stop:
-      - command: sh -c "for i in 1 2 3 4 5 6; do wget -qO- web/name; done; exit 1"
+      - command: sh -c "for i in 1 2 3 4 5 6; do wget -qO- proxy/name; done; exit 1"
     deploy: {update_config: {order: start-first, monitor: 1ms}}
+  proxy:
+    image: busybox
+    command: nc -ll -p 80 -e nc web 80
+    init: true
+    deploy: {update_config: {monitor: 1ms}}
 """
+"""The hook asks through another service, because an old task itself keeps reaching the old version."""
 
 
 def test_pre_stop_runs_after_the_task_has_left_the_load_balancer(cluster: Cluster) -> None:

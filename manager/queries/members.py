@@ -123,7 +123,10 @@ def _stays(view: View, service: Service, task: Task) -> bool:
         return False
     if not (satisfies(node, task.spec) or satisfies(node, service.spec.task)):
         return False
-    return not any(map(_is_being_copied, volumes_of(view, service, task.slot)))
+    own = volumes_of(view, service, task.slot)
+    if any(volume.node_id != task.node_id for volume in own):  # forgotten, or adopted on another node
+        return False
+    return not any(map(_is_being_copied, own))
 
 
 def _is_being_copied(volume: Volume) -> bool:

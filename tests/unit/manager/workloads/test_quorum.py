@@ -24,6 +24,7 @@ from core.model import (
     UpdateConfig,
     UpdateState,
     VolumeAction,
+    VolumeCommand,
     VolumeJobKind,
 )
 from core.settings.labels import STACK
@@ -39,6 +40,7 @@ from manager.hazards.proposal import Proposal
 from manager.notifications.causes import problems_in
 from manager.queries.conditions import serves
 from manager.state.store.level import TooNew
+from manager.storage.volumes import commands
 from pyswarm.daemon.metrics.cluster import LeaderCollector
 from tests.support.memory.releases import release_of, request_for, server, submit
 from tests.support.memory.small_cluster import spec
@@ -322,6 +324,17 @@ def test_member_is_restored_only_while_the_service_is_stopped():
     cluster.update(cluster.db.id, database(replicas=0))
     cluster.command(VolumeAction.RESTORE, "data-1", target="offsite")
     assert cluster.volume("data-1").transfer.is_active
+
+
+def test_second_member_is_not_emptied_before_the_first_has_been_stopped():
+    cluster = Members()
+
+    def forget_two(tx) -> None:
+        for name in ("data-1", "data-2"):
+            commands.apply(tx, VolumeCommand(VolumeAction.FORGET, name), cluster.new_id(), cluster.now)
+
+    with pytest.raises(FailedPrecondition, match=NEEDED):
+        cluster.write(forget_two)
 
 
 def test_member_of_a_lost_node_starts_empty_on_a_new_one():

@@ -120,6 +120,9 @@ def _has_order(table: Table) -> bool:
 
 
 def _obstacles(spec: api.ServiceSpec) -> Iterator[str]:
+    if spec["Labels"].get("pyswarm.ordered", "").lower() == "true":
+        yield "each of its ordered slots has one task"
+        return  # no other advice could avoid the stop
     template, options = spec["TaskTemplate"], _run_options(spec)
     networks = template.get("Networks") or ()
     if any(port.get("PublishMode") == "host" for port in spec.get("EndpointSpec", {}).get("Ports") or ()):
@@ -133,8 +136,6 @@ def _obstacles(spec: api.ServiceSpec) -> Iterator[str]:
         yield f"it uses a device. If two tasks may use it, set `order: {START_FIRST}` in `deploy.update_config`"
     if template.get("Placement", {}).get("MaxReplicas"):
         yield "`max_replicas_per_node` may leave no room for a second task. Remove it"
-    if spec["Labels"].get("pyswarm.ordered", "").lower() == "true":
-        yield "each of its ordered slots has one task"
     for mount in template["ContainerSpec"].get("Mounts") or ():
         if mount.get("ReadOnly"):
             continue

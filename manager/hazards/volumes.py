@@ -191,6 +191,7 @@ def _with_partners(view: View, proposal: Proposal) -> Iterator[VolumeCommand]:
 
 def mixed_data(view: View, proposal: Proposal) -> Iterator[Hazard]:
     """Yield a hazard for all other data of the same tasks that a restore, an adoption or `forget` leaves unchanged."""
+    forgotten = {command.name for command in proposal.volume_commands if command.action is VolumeAction.FORGET}
     for command in proposal.volume_commands:
         volume = _volume_of(view, command)
         if volume is None or not _replaces_data(volume, command):
@@ -198,7 +199,7 @@ def mixed_data(view: View, proposal: Proposal) -> Iterator[Hazard]:
         replaced = partners.names_of([volume, *partners.changed_with(view, command)])
         for name in replaced:
             for mount in written_with(view, name):
-                if mount.name not in replaced:
+                if mount.name not in replaced and not {name, mount.name} <= forgotten:
                     yield Hazard(HazardCode.SPLIT, _on_kept_data(command, volume, mount))
 
 

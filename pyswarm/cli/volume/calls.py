@@ -38,8 +38,17 @@ def find_volume(client: Client, name: str) -> api.Volume | None:
 
 
 def send(client: Client, name: str, action: str, **fields: object) -> api.Volume:
-    """Request an action such as `move`, and return the volume."""
-    check_change(client, {"Volumes": [{"Name": name, "Action": action, "Body": fields}]}, print_once)
+    """Check and request an action such as `move`, and return the volume."""
+    check_action(client, [name], action, **fields)
+    return request_action(client, name, action, **fields)
+
+
+def check_action(client: Client, names: Iterable[str], action: str, **fields: object) -> None:
+    """Print the warnings about one action on all these volumes. Raise OperationFailed if the managers refuse it."""
+    check_change(client, {"Volumes": [{"Name": name, "Action": action, "Body": fields} for name in names]}, print_once)
+
+
+def request_action(client: Client, name: str, action: str, **fields: object) -> api.Volume:
     return client.post(ApiPath[api.Volume](f"{path_to(VOLUMES, name)}/{action}"), fields)
 
 

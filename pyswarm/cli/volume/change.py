@@ -10,7 +10,16 @@ from pyswarm.cli.output.printing import print_text, print_warnings
 from pyswarm.cli.parsing.commands import F, command
 from pyswarm.cli.parsing.completion import complete_nodes
 from pyswarm.cli.parsing.options import Choice, Parsed
-from pyswarm.cli.volume.calls import find_volume, node_is_off_option, read_volume, send, volume_argument
+from pyswarm.cli.volume.calls import (
+    check_action,
+    find_volume,
+    node_is_off_option,
+    read_volume,
+    request_action,
+    send,
+    volume_argument,
+    volumes_argument,
+)
 from pyswarm.client.connection import Client
 from pyswarm.client.lookups import resolve_node
 from pyswarm.client.texts.volumes import set_aside
@@ -78,13 +87,22 @@ def _adopted_with(client: Client, volume: api.Volume, before: list[api.Volume]) 
     return sorted(name for name, old in generations.items() if read_volume(client, name)["Generation"] > old)
 
 
-@command("forget", "Start the volume's tasks again with an empty volume, on any node. No data is deleted.")
-@volume_argument
+@command("forget", "Start the volumes' tasks again with empty volumes, on any node. No data is deleted.")
+@volumes_argument
 @node_is_off_option
 @click.pass_obj
-def forget(client: Client, name: str, node_is_off: bool) -> None:
+def forget(client: Client, names: tuple[str, ...], node_is_off: bool) -> None:
+    distinct = list(dict.fromkeys(names))
+    for name in distinct[1:]:
+        read_volume(client, name)  # a mistyped name must fail before the first change
+    check_action(client, distinct, "forget", NodeIsOff=node_is_off)
+    for name in distinct:
+        _forget_one(client, name, node_is_off)
+
+
+def _forget_one(client: Client, name: str, node_is_off: bool) -> None:
     before = find_volume(client, name)
-    after = send(client, name, "forget", NodeIsOff=node_is_off)
+    after = request_action(client, name, "forget", NodeIsOff=node_is_off)
     print_text(f"Tasks that use {name} start again with an empty volume.")
     if before is not None and before["Hostname"]:
         print_text(set_aside(before))

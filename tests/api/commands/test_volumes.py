@@ -301,6 +301,12 @@ async def test_forget_and_adopt_change_the_home(pyswarm, nodes):
     assert nodes.volume.node_id == nodes["w1"].id
 
 
+async def test_forget_changes_nothing_if_one_name_is_mistyped(pyswarm, nodes):
+    before = nodes.volume.generation
+    assert "shop_wla" in (await pyswarm.run("volume", "forget", "shop_data", "shop_wla")).stderr
+    assert nodes.volume.generation == before
+
+
 async def test_drain_says_that_the_volume_stays(pyswarm, nodes):
     drained = await pyswarm("node", "update", "--availability", "drain", "w1")
     assert drained.stdout == "w1\n"

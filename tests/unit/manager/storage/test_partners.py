@@ -419,3 +419,9 @@ def test_volumes_of_a_removed_service_stay_partners(cluster):
     cluster.follow()
     restore(cluster)
     assert cluster.partners() == TOGETHER
+
+
+def test_forget_warns_only_if_another_volume_of_the_task_keeps_its_data(cluster):
+    assert "different times" in cluster.warnings(VolumeAction.FORGET)
+    both = Proposal(volume_commands=[VolumeCommand(VolumeAction.FORGET, name) for name in ("data", "wal")])
+    assert not any("different times" in hazard.message for hazard in hazards_of(cluster.store, both))

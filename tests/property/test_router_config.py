@@ -22,7 +22,7 @@ from core.model.router_messages import (
 from core.model.routes import Maintenance, Route
 from tests.support.data.passwords import BCRYPT
 from tests.support.servers.haproxy import PATH
-from worker.router import certificates, config, folder
+from worker.router import certificates, config, folder, runtime_api
 from worker.router.layout import layout_of
 
 _INSERTS = [*"\n\r\t\0 #;|:'\"\\$%{},*!/<", "\n\n", "\n  bind :1", "${HTTP}", "%[env(HTTP)]", " if TRUE", "é", "%0"]
@@ -171,9 +171,9 @@ def check_files(state: RouterState) -> None:
 def check_commands(state: RouterState) -> None:
     empty, layout = layout_of(RouterState(), {}), layout_of(state, {})
     commands = [
-        *config.adding_commands(layout, ()),
-        *config.switching_commands(empty, layout),
-        *config.switching_commands(layout, empty),
+        *runtime_api.adding_commands(layout, ()),
+        *runtime_api.switching_commands(empty, layout),
+        *runtime_api.switching_commands(layout, empty),
     ]
     server = rf"route\d+/{NAME}"
     with_values = rf"add server {server} {OPTIONS}|set weight {server} \d+"

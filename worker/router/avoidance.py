@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterator, Mapping
 
-from worker.router import config
+from worker.router import runtime_api
 from worker.router.counters import Row
 from worker.router.layout import Layout, task_of
 from worker.router.outliers import Outliers, Reading
@@ -36,7 +36,7 @@ class Avoidance:
         weights = {key: layout.servers[key].weight for key in self._avoided - avoided if key in layout.servers}
         weights |= dict.fromkeys(avoided - self._avoided, 0)
         self._avoided = avoided
-        return [config.weight_command(key, weight) for key, weight in weights.items()]
+        return [runtime_api.weight_command(key, weight) for key, weight in weights.items()]
 
     def task_ids(self) -> Iterator[str]:
         """Yield the outliers to report."""

@@ -6,8 +6,9 @@ from dataclasses import dataclass, field
 
 from core.model.router_messages import RouterState
 from core.settings.routes import is_wildcard, wildcard_of
-from worker.router.config import CERTIFICATE_LIST, CONFIG_FOLDER, MAX_COMMAND, joined
+from worker.router.config import CERTIFICATE_LIST, CONFIG_FOLDER
 from worker.router.layout import HOST, digest
+from worker.router.runtime_api import MAX_COMMAND, joined
 
 PLACEHOLDER = f"{CONFIG_FOLDER}/placeholder.pem"
 """The first entry of the list, which HAProxy cannot delete. It is served for no name."""

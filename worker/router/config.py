@@ -1,10 +1,10 @@
-"""Writes a layout as HAProxy's configuration, or as the commands that bring a running HAProxy to it.
+"""Writes a layout as HAProxy's configuration.
 
 The configuration is valid for HAProxy 2.6 to 3.2. Its paths are relative to the folder of the router task.
 """
 
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from core.model.router_messages import RouterSettings
 from core.settings.proxy_protocol import DRAINED
@@ -20,13 +20,8 @@ MASTER_SOCKET = f"{SOCKET_FOLDER}/master"
 WORKER_SOCKET = f"{SOCKET_FOLDER}/worker"
 COMMAND = ("haproxy", "-W", "-db", "-S", f"unix@{MASTER_SOCKET},mode,600", "-f", CONFIG)
 COOKIE = "pyswarm_route"
-HAND_OVER = ("experimental-mode on", "set var proc.replaced bool(1)")
-"""Makes an old worker pass the further requests of its open connections to the current worker."""
-MAX_COMMAND = 15_000
-"""A command with its payload must fit into HAProxy's buffer, which has 16 kB in the workers of earlier versions."""
 
 _MIN_SPARE_BACKENDS = 50
-_MIN_REMOVED_SERVERS = 200
 _MAX_TRUSTED_HOPS = 3
 _SMALL_BODY = 32_000
 _THUMBPRINT = re.compile(r"[A-Za-z0-9_-]{1,128}")
@@ -398,7 +393,7 @@ def files_of(layout: Layout) -> dict[str, str]:
         for number in range(capacity_for(layout))
     ]
     for (number, name), server in layout.servers.items():
-        backends[number].append(f"  server {name} {_server_options(server)}")
+        backends[number].append(f"  server {name} {server_options(server)}")
     errors = (
         f'  http-error status {code} content-type text/plain string "{text}.\\n"' for code, text in _ERRORS.items()
     )
@@ -443,75 +438,18 @@ def files_of(layout: Layout) -> dict[str, str]:
         *map(_lines, backends),
     )
     pages = {f"{CONFIG_FOLDER}/{name}.html": text for name, text in layout.pages.items()}
-    return pages | {CONFIG: "".join(parts), MAP: _lines(_map_lines(layout.entries))}
-
-
-def needs_reload(old: Layout, new: Layout, capacity: int, known: Collection[tuple[int, str]]) -> bool:
-    """Return whether commands cannot bring a worker with `capacity` backends and the servers `known` to `new`.
-
-    Removed servers stay in a worker, because `del server` can crash HAProxy 2.6 while requests refer to them.
-    """
-    has_leftovers = len(known) > 2 * len(new.servers) + _MIN_REMOVED_SERVERS
-    return old.settings != new.settings or len(new.backends) > capacity or has_leftovers
-
-
-def adding_commands(layout: Layout, known: Collection[tuple[int, str]]) -> Iterator[str]:
-    """Yield the commands that add the servers that are not `known`. They get no requests yet."""
-    for key, server in layout.servers.items():
-        if key not in known:
-            yield f"add server {_server_path(key)} {_server_options(server)}"
-            yield f"enable health {_server_path(key)}"
-
-
-def switching_commands(old: Layout, new: Layout) -> Iterator[str]:
-    """Yield the commands that give the requests to the servers of `new`. Removed servers only finish their requests."""
-    for key, server in new.servers.items():
-        before = old.servers.get(key)
-        if before is None or before.weight != server.weight:
-            yield weight_command(key, server.weight)
-        if before is None:
-            yield f"enable server {_server_path(key)}"
-    for key in old.servers:
-        if key not in new.servers:
-            yield f"disable server {_server_path(key)}"
-
-
-def weight_command(key: tuple[int, str], weight: int) -> str:
-    return f"set weight {_server_path(key)} {weight}"
-
-
-def map_commands(layout: Layout, version: int) -> Iterator[str]:
-    """Yield the commands that fill a prepared version of the map."""
-    return (f"add map @{version} {MAP} <<\n{payload}\n" for payload in joined(_map_lines(layout.entries), "\n"))
-
-
-def joined(texts: Iterable[str], separator: str) -> Iterator[str]:
-    """Yield the joined texts in pieces that fit into one command."""
-    piece: list[str] = []
-    size = 0
-    for text in texts:
-        if piece and size + len(text) > MAX_COMMAND:
-            yield separator.join(piece)
-            piece, size = [], 0
-        piece.append(text)
-        size += len(text) + len(separator)
-    if piece:
-        yield separator.join(piece)
+    return pages | {CONFIG: "".join(parts), MAP: _lines(map_lines(layout.entries))}
 
 
 def _lines(lines: Iterable[str]) -> str:
     return "".join(f"{line}\n" for line in lines)
 
 
-def _map_lines(entries: Mapping[str, str]) -> Iterator[str]:
+def map_lines(entries: Mapping[str, str]) -> Iterator[str]:
     return (f"{key} {value}" for key, value in entries.items())
 
 
-def _server_path(key: tuple[int, str]) -> str:
-    return f"route{key[0]}/{key[1]}"
-
-
-def _server_options(server: Server) -> str:
+def server_options(server: Server) -> str:
     if server.protocol == PEERS:
         return f"{server.address} {_PEER_CHECKS}"
     # With `port`, a check only connects. Its handshake would lack the host name, which some servers require.

@@ -9,7 +9,7 @@ from pathlib import Path
 from core.logs import logger
 from core.model.requests import RouteSample
 from core.model.router_messages import RouteError, RouterState, RouteTraffic
-from worker.router import certificates, config, folder, master
+from worker.router import certificates, config, folder, master, runtime_api
 from worker.router.certificates import Entry
 from worker.router.layout import Layout, layout_of
 from worker.router.process import CommandError, Process
@@ -142,7 +142,7 @@ class Instance:
         if (new := await self._follow(await Process.connect(self.folder))) is old:
             raise CommandError("HAProxy has started no new worker")
         new.started_with(layout)
-        await old.ask(*config.HAND_OVER)
+        await old.ask(*runtime_api.HAND_OVER)
 
     async def _replace(self, old: Process) -> None:
         """Reload, and wait until `old` accepts no connections. Raises CommandError if HAProxy rejects the files."""

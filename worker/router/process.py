@@ -10,7 +10,7 @@ from pathlib import Path
 from core.model.requests import RouteSample, SampledRequest
 from core.model.router_messages import RouteTraffic
 from core.words import shortened
-from worker.router import certificates, config, counters, folder, streams
+from worker.router import certificates, config, counters, folder, runtime_api, streams
 from worker.router.avoidance import Avoidance
 from worker.router.counters import Row, TrafficKey
 from worker.router.layout import FALLBACK, PEERS, Layout, before_map_change, task_of
@@ -115,9 +115,9 @@ class Process:
     async def change(self, layout: Layout) -> bool:
         """Bring the worker to `layout`. Return False, and change nothing, if this needs a reload."""
         old, known = self.layout, self._is_canary
-        if old is None or self.needs_reload or config.needs_reload(old, layout, self._capacity, known):
+        if old is None or self.needs_reload or runtime_api.needs_reload(old, layout, self._capacity, known):
             return False
-        adding = list(config.adding_commands(layout, known))
+        adding = list(runtime_api.adding_commands(layout, known))
         if any(key in known and key not in old.servers for key in layout.servers):
             self._activity = {}  # the row of a server that returns changes without any activity of its backend
         self.needs_reload = True  # if a command fails
@@ -125,12 +125,12 @@ class Process:
         between = before_map_change(old, layout)
         await self._run(adding)
         await self._avoid_outliers(())  # an outlier may be the only server that remains
-        await self._run(config.switching_commands(old, between))
+        await self._run(runtime_api.switching_commands(old, between))
         if layout.entries != old.entries:
             version = int((await self.ask(f"prepare map {config.MAP}")).rpartition(" ")[2])
-            await self._run(config.map_commands(layout, version))
+            await self._run(runtime_api.map_commands(layout, version))
             await self._run([f"commit map @{version} {config.MAP}"])  # replaces all entries at once
-        await self._run(config.switching_commands(between, layout))
+        await self._run(runtime_api.switching_commands(between, layout))
         self.needs_reload = False
         return True
 

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from core.model.router_messages import RoutedService, RouterState, RouteServer
 from core.model.routes import Route
-from worker.router import config
+from worker.router import config, runtime_api
 from worker.router.layout import Layout, layout_of, task_of
 
 ROUTE = Route("a.test", port=80)
@@ -44,4 +44,4 @@ def test_removed_servers_cause_a_reload_only_when_they_are_many():
     found = layout(OLD)
     for removed, expected in ((100, False), (300, True)):
         known = [(0, f"task{number}") for number in range(removed)]
-        assert config.needs_reload(found, found, config.capacity_for(found), known) is expected
+        assert runtime_api.needs_reload(found, found, config.capacity_for(found), known) is expected

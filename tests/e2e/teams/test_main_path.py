@@ -109,11 +109,12 @@ def test_deployer_restarts_during_maintenance_and_finds_the_release_in_the_histo
     team_cluster: Cluster, ana: Laptop
 ) -> None:
     m1, m2 = team_cluster.host("m1"), team_cluster.host("m2")
-    container = ana("exec", "shop_web", "hostname")
+    (old,) = team_cluster.running("shop_web")
     ana("maintenance", "on", "--allow", ana.host.address, "shop")
     assert curl(m1, "http://shop.test/").status == 503
     ana("restart", "shop", "web")
-    assert ana("exec", "shop_web", "hostname") != container
+    (new,) = team_cluster.running("shop_web")
+    assert new["ID"] != old["ID"]
     assert curl(m2, "http://shop.test/").status == 503
     assert ana.host.run("curl", "-fsS", "-H", "Host: shop.test", f"http://{m2.address}/").stdout == b"shop"
     ana("maintenance", "off", "shop")

@@ -16,6 +16,7 @@ from pyswarm.client.deployment.service_waiting import read_findings
 from pyswarm.client.deployment.statuses import with_statuses
 from pyswarm.client.deployment.waiting import not_up
 from pyswarm.client.errors import OperationFailed, unless_not_found
+from pyswarm.client.formatting import seconds_of
 from pyswarm.client.lookups import objects_of
 from pyswarm.client.progress.report import Line
 from pyswarm.client.progress.verification import Verification
@@ -74,6 +75,19 @@ def errors_of(client: Client, names: Sequence[str]) -> list[str]:
         errors = [item for item in findings if item["Severity"] == ERROR and item["Kind"] in _OF_AN_OUTAGE]
         lines += [f"{name}: {item['Message']}" for item in errors[:1]]
     return lines
+
+
+def kills_in(client: Client, release: api.Release) -> list[str]:
+    """Return a warning for each service with a task that was killed since the release began."""
+    stack = release["Stack"]
+    names = {service["ID"]: service["Spec"]["Name"] for service in objects_of(client, "services", stack)}
+    lines = set()
+    for task in objects_of(client, "tasks", stack):
+        kill = task["Status"].get("Warning")
+        name = names.get(task["ServiceID"])
+        if kill and name and seconds_of(task["UpdatedAt"]) >= seconds_of(release["CreatedAt"]):
+            lines.add(f"WARNING: {name} may have lost requests or jobs, because a task was {kill}")
+    return sorted(lines)
 
 
 def _read(client: Client, names: Sequence[str]) -> _Findings:

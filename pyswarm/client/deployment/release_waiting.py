@@ -10,7 +10,7 @@ from core.settings.releases import ACTIVE, Action, Cause, Progress, Revert, Stat
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.deployment.explanations import failure_reasons
 from pyswarm.client.deployment.options import DEFAULT_TIMEOUT, DeployOptions
-from pyswarm.client.deployment.outcome import await_outcome, errors_of
+from pyswarm.client.deployment.outcome import await_outcome, errors_of, kills_in
 from pyswarm.client.deployment.releases import path_of
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.service_waiting import read_findings
@@ -87,6 +87,8 @@ class ReleaseWait:
             release = self.until_end(release)
             self._has_ended = True
             if "Cause" in release:
+                for line in self._retried(partial(kills_in, self._client, release)):
+                    self._reporter.warn(line)
                 raise ReleaseFailed(release, self._errors_after_revert(release))
             self._report_evidence(release)
         names = list(dict.fromkeys([*changed, *others]))

@@ -36,6 +36,14 @@ async def test_kill_is_shown_by_deploy_ps_history_and_explain(deploy, pyswarm: P
     assert ADVICE in (await pyswarm.run("explain")).stdout
 
 
+async def test_kill_is_also_shown_if_the_release_fails(deploy, pyswarm: PyswarmCli):
+    unplaceable = "{image: web, deploy: {placement: {constraints: [node.hostname==none]}}}"
+    text = f"services: {{jobs: {{image: 'jobs:2'}}, web: {unplaceable}}}"
+    done = await pyswarm.run("stack", "deploy", "--resolve-image=never", "--timeout=2s", "-c-", "shop", stdin=text)
+    assert done.exit == 1
+    assert "WARNING: shop_jobs may have lost requests or jobs, because a task was killed after 10s" in done.stderr
+
+
 async def test_advice_follows_the_settings_of_the_killed_task_and_of_the_next_one(deploy):
     raised = "stop_grace_period: 30s, init: true, stop_signal: SIGQUIT"
     assert "it had the earlier settings" in (await deploy(2, raised)).stderr

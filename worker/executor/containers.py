@@ -53,7 +53,7 @@ class Container:
     ended_with_host: bool = False
     """Whether the container ended because its host lost power or was restarted."""
     was_signalled: bool = False
-    """Whether the engine has sent it a signal, as for `docker kill` or before the engine's own stop."""
+    """Whether the backend has sent it a signal, as for a stop, `docker kill` or before the engine's own stop."""
     healthy: "asyncio.Future[None]" = field(default_factory=_future)
     """Done once a health check has succeeded, or once a container without a health check runs."""
     unhealthy: "asyncio.Future[None]" = field(default_factory=_future)

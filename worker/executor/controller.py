@@ -43,6 +43,7 @@ from worker.executor.pull_policy import PullPolicy, may_pull
 from worker.executor.pulls import Pulls, ignore_error
 from worker.executor.readiness import ReadinessCheck
 from worker.executor.sharing import as_sidecar, has_volumes, with_hostname, with_shareable_ipc
+from worker.executor.signals import repeating_discarded_stop
 from worker.executor.sockets import SocketMounts, has_binds
 from worker.executor.start_writes import reporting_writes
 from worker.executor.templates import Templates
@@ -349,7 +350,9 @@ class ContainerController:
     async def _stop(self, container: Container) -> None:
         """Stop a running container, and record whether it had to be killed."""
         begin = time.monotonic_ns()
-        await self._containers.stop(container)
+        status = self._observed.container or self._task.status.container
+        with repeating_discarded_stop(container, status):
+            await self._containers.stop(container)
         stop_time = time.monotonic_ns() - begin
         if container.ended.done() and (code := container.ended.result()) is not None:
             self._killed_after = kills.killed_after(self._task.spec.container, code, stop_time)

@@ -22,7 +22,7 @@ from pyswarm.daemon.native.lookup import NODE, backend_of, container_of, known_f
 from pyswarm.daemon.wire.json_types import ZERO_TIME, Json, show_time
 from worker.executor.native import logs as native_logs
 from worker.executor.native.container import NativeContainer
-from worker.executor.native.signals import parse_signal
+from worker.executor.signals import parse_signal
 from worker.task_errors import TaskError
 from worker.usage.counters import Counters
 from worker.usage.reader import CounterReader, RunningContainer

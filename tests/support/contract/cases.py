@@ -197,6 +197,19 @@ async def only_a_kill_after_the_grace_period_is_recorded(node: Node) -> None:
 
 
 @case
+async def program_gets_one_stop_signal_even_if_its_handler_comes_late(node: Node) -> None:
+    handler = "trap 'signals=$((signals + 1))' TERM"
+    count = 'until [ "$signals" ]; do sleep 0.1; done; sleep 1; exit $signals'
+    for start in (f"echo up; sleep 2; {handler}", f"{handler}; echo up"):
+        task = make_task("sh", "-c", f"{start}; {count}", stop_grace_period=30 * SECOND)
+        await node.run(task)
+        await anext(node.worker.tasks[task.id].controller.logs(LogOptions(follow=True)))
+        node.want(task, TaskState.SHUTDOWN)
+        status = await node.until(task, TaskState.SHUTDOWN)
+        assert status.container.exit_code == 1
+
+
+@case
 async def log_options_select_lines(node: Node) -> None:
     task = make_task("sh", "-c", "for i in 1 2 3; do echo out $i; done; sleep 0.2; echo err >&2")
     await node.run(task)

@@ -42,8 +42,8 @@ from worker.executor.native.mounts import require_source
 from worker.executor.native.network.tasks import TaskNetworks
 from worker.executor.native.records import DAMAGED, Record, Status, current_boot, read_record, read_state, write_record
 from worker.executor.native.runtime import Runtime, find_runtime, runtime_for
-from worker.executor.native.signals import parse_signal
 from worker.executor.native.volumes.tasks import TaskVolumes, unnamed_folders
+from worker.executor.signals import parse_signal
 from worker.network import Attachment
 from worker.task_errors import TaskError, TemporaryError
 
@@ -198,6 +198,7 @@ class NativeContainers:
     async def stop(self, container: Container) -> None:
         own = _own(container)
         own.signal(parse_signal(own.stop_signal))
+        own.was_signalled = True
         own.unpause()
         await asyncio.wait([own.ended], timeout=grace_period(own.task.spec.container) / SECOND)
         await _kill(own)

@@ -29,7 +29,7 @@ from worker.executor.native.records import (
     write_state,
 )
 from worker.executor.native.runtime import find_runtime, usable_runtimes
-from worker.executor.native.signals import parse_signal
+from worker.executor.signals import parse_signal
 from worker.task_errors import TaskError
 
 CHECK = HealthCheck(("CMD", "true"), interval=30 * SECOND, start_period=10 * SECOND, start_interval=SECOND, retries=2)

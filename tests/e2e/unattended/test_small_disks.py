@@ -13,8 +13,9 @@ from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(7200)]
 
-DEPLOYMENTS = int(os.environ.get("DEPLOYMENTS", "200"))
-DISK, LAYER = 768 << 20, 4 << 20
+DEPLOYMENTS = int(os.environ.get("DEPLOYMENTS", "200" if os.environ.get("PYSWARM_TEST_LONG") else "80"))
+DISK = 768 << 20
+LAYER = (800 << 20) // DEPLOYMENTS
 """Each deployment has a new layer, which the cache of builds, the cluster's store and the engines keep."""
 COMPOSE = """
 services:

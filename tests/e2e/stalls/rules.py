@@ -90,4 +90,6 @@ def _is_in_outage(request: Request, fault: Fault) -> bool:
 
 def _error(request: Request) -> str:
     is_late = not request.path.startswith("/report") and request.ended - request.began > _PAGE_TIMEOUT
-    return request.error or ("no response in time" if is_late else "")
+    if request.error:
+        return f"{request.error} {request.body}".strip()
+    return "no response in time" if is_late else ""

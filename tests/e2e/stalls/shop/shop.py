@@ -49,9 +49,12 @@ def report(environ):
 
 def application(environ, start_response):
     page = {"/": index, "/orders": orders, "/report": report}[environ["PATH_INFO"]]
-    body = f"v{VERSION} {page(environ)}"
-    start_response("200 OK", [("Content-Type", "text/plain")])
-    return [body.encode()]
+    try:
+        status, text = "200 OK", page(environ)
+    except psycopg2.OperationalError as error:
+        status, text = "500 Internal Server Error", " ".join(str(error).split())
+    start_response(status, [("Content-Type", "text/plain")])
+    return [f"v{VERSION} {text}".encode()]
 
 
 def work():

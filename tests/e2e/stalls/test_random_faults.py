@@ -31,7 +31,8 @@ from tests.support.lab.images import build_images, load_images
 from tests.support.lab.shop import HOST
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly]
+# Beside other tests, the database gets less CPU time than the visitor's requests need, and its connections time out.
+pytestmark = [pytest.mark.lab, pytest.mark.alone]
 
 FAULTS = int(os.environ.get("PYSWARM_STALL_FAULTS") or (200 if os.environ.get("PYSWARM_TEST_LONG") else 12))
 SEED = int(os.environ.get("PYSWARM_STALL_SEED") or Random().randrange(10**6))

@@ -14,8 +14,8 @@ from worker.executor.containers import Container
 from worker.task_errors import TaskError
 
 _POLL_SECONDS = 0.1
-_START_SECONDS = 0.5
-"""The delay after a new handler. A worker fetches its first job right then, and RQ loses that job at a signal."""
+_REPEAT_DELAY = 0.5
+"""Seconds from a new handler to the repeated signal. RQ loses its first job if the signal comes during the fetch."""
 _REAL_TIME = range(1, 16)
 _NUMBERS = {
     **{name.removeprefix("SIG"): int(number) for name, number in signal.Signals.__members__.items()},
@@ -55,7 +55,7 @@ async def _repeat(container: Container, pid: int, number: int) -> None:
         if _is_received(pid, number):  # the handler may be older than the signal
             return
         await _until(lambda: _is_in_mask(pid, "SigCgt", number))
-        await asyncio.sleep(_START_SECONDS)
+        await asyncio.sleep(_REPEAT_DELAY)
         if cgroup_of(pid, container.id) is not None:
             os.kill(pid, number)
 

@@ -50,7 +50,7 @@ class Peers:
     ports: tuple[int, ...] = ()
     """The open ports of that running task, if the label names no port."""
     keeps_running: bool = False
-    """Whether that task runs on while this one starts."""
+    """Whether that task runs on while this one starts, so that it may get a request. False after a crash."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,7 @@ from core.levels import LEVEL_0_5
 from core.model import Peers, ReadyState, Task, TaskState
 from core.settings.service import settings_of
 from manager.queries.handover import rivals_of
-from manager.queries.tasks import counts_as_running, is_wanted
+from manager.queries.tasks import counts_as_running, ended_by_itself, is_wanted, neighbours, newest
 from manager.queries.waits import may_still_run
 from manager.state.store import View, slot_of
 from manager.state.store.level import level_of
@@ -38,10 +38,21 @@ def peers_of(view: View, task: Task) -> Peers | None:
     )
     if level_of(view) < LEVEL_0_5:
         return peers
-    peers = replace(peers, keeps_running=bool(staying))
+    peers = replace(peers, keeps_running=bool(staying) and not _follows_crash(view, task))
     if ports:
         return peers
     return replace(peers, ports=next((check.open_ports for check in checks if check.open_ports), ()))
+
+
+def _follows_crash(view: View, task: Task) -> bool:
+    """Return whether the task restarts one that was ready.
+
+    A server without HTTP may crash at the check's request. Its replacement would then end the next replica, and so on.
+    """
+    previous = newest(other for other in neighbours(view, task) if other.id != task.id)
+    if previous is None or previous.spec != task.spec:
+        return False
+    return ended_by_itself(previous) and previous.status.started_at > 0
 
 
 def _other_tasks(view: View, task: Task) -> list[Task]:

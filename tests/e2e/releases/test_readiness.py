@@ -9,6 +9,7 @@ import pytest
 from tests.support.lab.cluster import Cluster
 from tests.support.lab.images import build_images, load_images
 from tests.support.lab.shop import SERVE, Shop, cgi, safe_cluster, script, steady_requests, web
+from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 SLOW = f"sleep 8; {SERVE}"
@@ -98,6 +99,18 @@ def test_unused_ports_and_peers_that_need_each_other_block_no_deployment(shop: S
             assert task["Spec"]["ContainerSpec"]["Env"] == [f"VERSION={version}"]
         shop.wait_until_open("one")
         shop.wait_until_open("two")
+
+
+def test_crash_of_one_replica_ends_no_other_replica_of_a_server_that_cannot_read_http(shop: Shop) -> None:
+    server = script("nc -l -p 7000; exit 1", expose=[7000], deploy=on("m1", 3))
+    shop.deploy({"web": server})
+    shop.wait_until_open("web")
+    crashed, *others = shop.cluster.running("shop_web")
+    shop.cluster.host("m1").run("docker", "kill", crashed["Status"]["ContainerStatus"]["ContainerID"])
+    first = {task["ID"] for task in (crashed, *others)}
+    wait_for("a replacement is ready", lambda: shop.running() - first)
+    assert "HEAD" not in shop.cluster.pyswarm("m1", "service", "logs", "shop_web")
+    assert shop.running() > {task["ID"] for task in others}
 
 
 def test_server_error_is_ready_only_while_the_old_task_responds_with_one(shop: Shop) -> None:

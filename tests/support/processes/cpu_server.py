@@ -26,7 +26,7 @@ def main():
     with socket.create_server(("", 80)) as server:
         while True:
             connection, _ = server.accept()
-            with connection, suppress(OSError):
+            with connection, suppress(OSError, ValueError):  # the check of readiness sends HTTP
                 connection.settimeout(1)
                 burn(float(connection.recv(100) or 0))
 

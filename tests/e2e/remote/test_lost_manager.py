@@ -299,8 +299,10 @@ def test_log_goes_on_after_its_node_was_silent(cluster, new_user):
     log = new_user("socket", "m1").follow_log()
     leader = cluster.leader()
     sessions_before = cluster.sessions(leader, "w1")
+    earlier_errors = log.errors  # w1 may have been reconnecting when the command began
     with stopped(cluster, "w1"):
         wait_for("w1 is down", lambda: cluster.nodes()["w1"]["Status"]["State"] == "down")
     check_log_goes_on(log)
     ended_sessions = cluster.sessions(leader, "w1") - sessions_before  # a node that returns may connect twice
-    assert 1 <= log.errors.count("incomplete log from node w1") <= ended_sessions, log.errors
+    warnings = log.errors.removeprefix(earlier_errors).count("incomplete log from node w1")
+    assert 1 <= warnings <= ended_sessions, log.errors

@@ -53,7 +53,7 @@ def await_outcome(
     advice = f"Check the stack with `pyswarm stack ps {stack}`."
     while True:
         found = across_restarts(lambda: _read(client, names), advice, reporter.warn)
-        judged = {name: items for name, items in found.items() if not (name in unchanged and _lacks_node(items))}
+        judged = {name: items for name, items in found.items() if _is_judged(items, name in unchanged)}
         pending = {name: [item for item in items if _is_pending(item)] for name, items in judged.items()}
         pending = {name: items for name, items in pending.items() if items}
         failed = across_restarts(partial(_failed, client, stack, judged), advice, reporter.warn)
@@ -92,6 +92,12 @@ def kills_in(client: Client, release: api.Release) -> list[str]:
 
 def _read(client: Client, names: Sequence[str]) -> _Findings:
     return {name: read_findings(client, name) for name in names}
+
+
+def _is_judged(findings: Sequence[api.Finding], is_unchanged: bool) -> bool:
+    """Return whether a service's findings may fail or delay the command. No deployment starts a cron job's runs."""
+    is_cron_job = any(item["Kind"] == "cron" for item in findings)
+    return not is_cron_job and not (is_unchanged and _lacks_node(findings))
 
 
 def _lacks_node(findings: Sequence[api.Finding]) -> bool:

@@ -11,7 +11,7 @@ from pyswarm.daemon.api.handlers import services as handlers
 from tests.support.commands.docker_cli import Result
 from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.memory.memory_cluster import MemoryCluster
-from tests.support.memory.memory_workloads import autoscale, named
+from tests.support.memory.memory_workloads import autoscale, end_run, hold_runs, named
 
 pytestmark = pytest.mark.usefixtures("cluster")
 CREATE = ("service", "create", "--no-resolve-image")
@@ -42,6 +42,20 @@ async def test_deployment_prints_the_times_and_starts_no_run(
     assert (deployed.exit, "Next runs of shop_dump" in deployed.stdout) == (0, True)
     assert "starts and stops no run" in (await stack(pyswarm, tmp_path, "plan", dump=dump | {"image": "new"})).stdout
     assert not cluster.tasks
+
+
+async def test_deployment_succeeds_and_reports_that_an_earlier_run_has_failed(
+    pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path
+) -> None:
+    await stack(pyswarm, tmp_path, "deploy", "-d", dump={"image": "broken", "x-cron": "@daily"})
+    hold_runs(cluster)
+    await pyswarm("service", "update", "--force", "shop_dump")
+    await end_run(cluster, "shop_dump", error="task: non-zero exit (1)")
+    repaired = {"image": "db", "x-cron": "@daily"}
+    for _ in ("with a change", "without a change"):
+        deployed = await stack(pyswarm, tmp_path, "deploy", "--detach=false", dump=repaired)
+        assert deployed.exit == 0, deployed.stderr
+        assert "has failed" in deployed.stderr, deployed.stdout
 
 
 async def test_inspect_shows_that_a_cron_job_is_not_restarted(pyswarm: PyswarmCli) -> None:

@@ -21,11 +21,16 @@ async def create_cron_job(
     """`more` are further labels, without `pyswarm.cron.`."""
     labels = {"pyswarm.cron": schedule} | {f"pyswarm.cron.{key}": value for key, value in more.items()}
     await cluster.control.create_service(job(name, labels), name.encode())
+    hold_runs(cluster)
+
+
+def hold_runs(cluster: MemoryCluster) -> None:
+    """Let each run of a job last until `end_run`."""
     cluster.agents._report = partial(_report_until_running, cluster.agents)
 
 
 def _report_until_running(agents: InstantAgents, tx: Transaction, task: Task, state: TaskState, now: int) -> None:
-    """Report like `agents`, but complete no task, so that a run lasts until `end_run`."""
+    """Report like `agents`, but complete no task."""
     state = TaskState.RUNNING if state is TaskState.COMPLETE else state
     if task.status.state is not state:
         InstantAgents._report(agents, tx, task, state, now)

@@ -157,6 +157,7 @@ class TestOneManager:
         cluster.pyswarm("m1", "service", "rm", "arm")
 
     def test_both_rollbacks_work_after_the_clean_up(self, cluster: Cluster, tmp_path: Path) -> None:
+        cluster.pyswarm("m1", "update", "--release-history", "0")  # else the kept releases protect their images
         for version in range(1, 11):
             (project := built_project(cluster, tmp_path, version)).deploy()
         cluster.pyswarm("m1", "service", "update", "--env-add", "A=1", "--image", "busybox", "shop_web")

@@ -12,6 +12,7 @@ from typing import Any
 
 from core.clock import SECOND
 from core.docker.images import engine_name
+from core.faults import keep_running
 from core.linux.kernel_log import was_killed_within_limit
 from core.logs import logger
 from core.model import ContainerStatus, Hook, LogLine, LogOptions, Readiness, RunOptions, Task
@@ -187,7 +188,7 @@ class ContainerController:
             set_oom_scores(self._task, status.container)
         if is_router(self._task) and (router := self._observed.container) is not None:
             await self._check(container, await supervise(self._proxy(), self._task.id, router, container.ended))
-        watching = asyncio.create_task(self._watch_ports())
+        watching = asyncio.create_task(keep_running("the watch of a task's ports", self._watch_ports))
         try:
             with await self._sockets_checked(container), self._volumes_watched(container):
                 await self._while_healthy(container, container.ended)
@@ -319,7 +320,7 @@ class ContainerController:
         if not self._is_member:
             await asyncio.wait((container.unhealthy, *ends), return_when=FIRST_COMPLETED)
             return
-        reporting = asyncio.create_task(self._report_health(container))
+        reporting = asyncio.create_task(keep_running("the report of health", lambda: self._report_health(container)))
         try:
             await asyncio.wait(ends, return_when=FIRST_COMPLETED)
         finally:

@@ -319,9 +319,12 @@ def test_private_image_keeps_its_digest_and_gets_credentials(swarm: Swarm, clust
 def test_stack_plan_shows_no_change_after_the_move(swarm: Swarm, cluster: Cluster, shop: Path) -> None:
     migrate(cluster, "move", "shop")
 
-    plan = cluster.pyswarm("m1", "stack", "plan", "--resolve-image", "never", "-c", str(shop), "shop", check=False)
+    command = ("stack", "plan", "--resolve-image", "never", "-c", str(shop), "shop")
+    plan = cluster.pyswarm("m1", *command, "--release-policy=swarm", check=False)
+    safe_plan = cluster.pyswarm("m1", *command, check=False)
 
     assert plan.splitlines()[0] == "No changes.", plan
+    assert {line.partition(": ")[2] for line in safe_plan.splitlines() if line[:1].strip()} == {"restarts no task"}
     assert cluster.tasks("shop_seed") == []
     before = objects(swarm)
     migrate(cluster, "copy")

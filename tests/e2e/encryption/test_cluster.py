@@ -133,11 +133,15 @@ def test_published_port_is_encrypted_between_the_nodes_but_not_from_the_client(c
             sock.sendall(MARKER + b"\n")
             return bool(lines.readline()) and lines.readline().strip() == MARKER
 
-    with captured(entry) as outside, captured(target) as inside:
-        wait_for("a response", ignoring_os_errors(exchange))
-    assert outside.count(MARKER)
-    assert not inside.count(MARKER)
-    assert len(inside.to_port(PORT)) >= 3, "the kernel forwards the connection, not the relay"
+    def uses_tunnel() -> bool:
+        with captured(entry) as outside, captured(target) as inside:
+            wait_for("a response", ignoring_os_errors(exchange))
+        assert outside.count(MARKER)
+        assert not inside.count(MARKER)
+        return len(inside.to_port(PORT)) >= 3
+
+    # The relay serves the port, over TLS, until the entry node has set up the ingress network.
+    wait_for("the kernel forwards the connection, not the relay", uses_tunnel)
     cluster.pyswarm("m1", "service", "rm", "published")
 
 

@@ -87,7 +87,7 @@ def test_server_that_listens_on_its_hostname_is_named_and_the_remedy_works(clust
 
     cause = "leads to port 3000, on which the task listens only at 10."
     output = deploy()
-    for text in ("did not come up", f"https://next.test/ {cause}", "HOSTNAME=0.0.0.0"):
+    for text in ("did not come up", "it listens on port 3000 only at 10.", cause, "HOSTNAME=0.0.0.0"):
         assert text in output, output
     explained = " ".join(cluster.pyswarm("m1", "service", "explain", "next_published").split())
     assert f"the published port 8301/tcp {cause}" in explained

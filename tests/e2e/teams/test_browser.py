@@ -1,6 +1,7 @@
 """The gateway's dashboard in Chromium, with a trusted certificate and the real xterm.js from npm's registry."""
 
 import base64
+import json
 import os
 import re
 import socket
@@ -14,6 +15,7 @@ import pytest
 from playwright.async_api import Browser, Page, expect
 
 from pyswarm.client.terminal_files import packed
+from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.dashboard.views.buttons import fingerprint
 from tests.e2e.routes.test_certificates import trust
 from tests.support.lab.cluster import Cluster
@@ -102,7 +104,9 @@ async def test_deployer_scales_and_viewer_and_other_websites_are_refused(cluster
 
         await log_in(cluster, viewer, "vic", "viewer:shop")
         change = {**(await sent.value).post_data_json, "value": "3", "command": "pyswarm service scale shop_app=3"}
-        change["shown"] = fingerprint(cluster.api("m1").get("/services/shop_app"))
+        # pyswarm's client turns 0.0 into 0, which has another fingerprint.
+        service = cluster.host("m1").run("curl", "-s", "--unix-socket", DEFAULT_SOCKET, "http://m1/services/shop_app")
+        change["shown"] = fingerprint(json.loads(service.stdout))
         shell = {"target": "shop_web", "size": [24, 80]}
         for path, body in (("/change", change), ("/exec", shell)):
             assert await viewer.page.evaluate(POST, [path, body]) == 403, path
@@ -115,7 +119,7 @@ async def test_deployer_scales_and_viewer_and_other_websites_are_refused(cluster
             async with session.post(
                 "/change", json=change, headers=headers, ssl=tls, server_hostname="ops.test"
             ) as got:
-                assert got.status == status
+                assert got.status == status, await got.text()
             assert cluster.api("m1").get("/services/shop_app")["Spec"]["Mode"]["Replicated"]["Replicas"] == replicas
 
 

@@ -117,7 +117,9 @@ def test_each_time_runs_once_while_leaders_fail(cluster: Cluster) -> None:
         wait_for("a later run", lambda client=client: times(cluster, client)[-1] > end)
         found = times(cluster, client)
         assert len(found) > len(FAILURE_OFFSETS)
-        assert {later - earlier for earlier, later in pairwise(found)} == {PERIOD}, status(cluster, client)
+        assert {later - earlier for earlier, later in pairwise(found)} == {PERIOD}, (
+            f"{found}: {status(cluster, client)}"
+        )
 
 
 def test_runs_never_overlap_and_the_log_of_a_failure_stays(cluster: Cluster) -> None:

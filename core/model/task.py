@@ -50,7 +50,10 @@ class Peers:
     ports: tuple[int, ...] = ()
     """The open ports of that running task, if the label names no port."""
     keeps_running: bool = False
-    """Whether that task runs on while this one starts, so that it may get a request. False after a crash."""
+    """Whether that task runs on while this one starts, so that it may get a request.
+
+    It is also false if this task replaces a crashed one.
+    """
 
 
 @dataclass(frozen=True, slots=True)

@@ -45,7 +45,7 @@ def peers_of(view: View, task: Task) -> Peers | None:
 
 
 def _follows_crash(view: View, task: Task) -> bool:
-    """Return whether the task restarts one that was ready.
+    """Return whether the task replaces one with the same spec that was ready, and then ended by itself.
 
     A server without HTTP may crash at the check's request. Its replacement would then end the next replica, and so on.
     """

@@ -43,7 +43,8 @@ def await_outcome(
     """Wait until the findings about the services are decided, and return them. Raise OperationFailed for errors.
 
     `timeout` is in nanoseconds: 0 for no limit, and None for the default. `unchanged` are the services that a
-    successful release has left alone. If they lack a node that is down, this is only reported.
+    successful release has left alone. If they lack a node that is down, this is only reported. So are all findings
+    about cron jobs.
     """
     limit = DEFAULT_TIMEOUT if timeout is None else timeout
     show = reporter.start_progress()

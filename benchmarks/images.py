@@ -19,6 +19,7 @@ benchmark needs root, and Debian's packages docker-compose, docker-registry and 
 """
 
 import argparse
+import hashlib
 import json
 import os
 import signal
@@ -67,6 +68,10 @@ class Project:
 
     def write(self, name: str, megabytes: float) -> None:
         (self.context / name).write_bytes(os.urandom(int(megabytes * MEGABYTE)))
+
+    def version(self) -> str:
+        """Return the checksum with which a server of the present files responds."""
+        return hashlib.md5((self.context / "last").read_bytes()[:16]).hexdigest()
 
     def registry(self) -> None:
         # This is the program that has BuildKit without a plugin, and that pyswarm therefore uses.
@@ -158,10 +163,11 @@ def measure(cluster: Cluster, stack: str, deploy: Callable[[], None]) -> dict[st
     }
 
 
-def measure_one_host(host: Host, case: str, deploy: Callable[[], None]) -> dict[str, float]:
-    earlier, begin = fetch(host.address, PORTS[case]), time.monotonic()
+def measure_one_host(host: Host, project: Project, case: str, deploy: Callable[[], None]) -> dict[str, float]:
+    version, begin = project.version(), time.monotonic()
     deploy()
-    while fetch(host.address, PORTS[case]) in ("", earlier):
+    # A changed response is not enough, because the tasks of two earlier versions may still respond in turns.
+    while version not in fetch(host.address, PORTS[case]):
         assert time.monotonic() - begin < 600, "the new version does not respond"
         time.sleep(0.05)
     seconds = time.monotonic() - begin
@@ -200,7 +206,7 @@ def main() -> None:
             )
             laptop = cluster.hosts[NODES]
             laptop.run(PYSWARM, "init", "--advertise-addr", laptop.address)
-            found |= in_turns(project, PORTS, options.rounds, partial(measure_one_host, laptop))
+            found |= in_turns(project, PORTS, options.rounds, partial(measure_one_host, laptop, project))
     results = {
         name: {key: summary([one[key] for one in rounds]) for key in rounds[0]} for name, rounds in found.items()
     }

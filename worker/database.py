@@ -81,7 +81,8 @@ class SqliteDatabase:
         try:
             self._connection = _open(path)
         except (sqlite3.OperationalError, OSError) as error:
-            raise Unavailable(f"cannot open {path}: {error}; check the disk and the permissions") from error
+            advice = "check that the disk has free space, and check the permissions"
+            raise Unavailable(f"cannot open {path}: {error}; {advice}") from error
         except sqlite3.DatabaseError as error:
             log.warning("damaged database renamed to .damaged and replaced", path=str(path), error=str(error))
             _rename_damaged(path)

@@ -94,13 +94,7 @@ def test_full_disk_of_the_leader_loses_no_acknowledged_write(web: Cluster) -> No
     with ServiceWriter(web) as writer:
         writer.more(10)
         host.run("sh", "-c", f"cat /dev/zero > {STATE}/filler; true")
-
-        def has_used_its_reserve() -> bool:
-            data = base64.b64encode(os.urandom(400_000)).decode()
-            ignoring_errors(lambda: web.api(leader).post("/configs/create", {"Name": uuid4().hex, "Data": data}))()
-            return "No space left on device" in web.error(leader)
-
-        wait_for("the leader's log is full", has_used_its_reserve)
+        _fill_log(web, leader, through=leader)
         writer.more(10)
     other = wait_for("another manager is the leader", lambda: name if (name := web.leader()) != leader else "")
     assert set(writer.acknowledged) <= {service["Spec"]["Name"] for service in web.api(other).get("/services")}
@@ -115,7 +109,7 @@ def test_full_disk_of_the_leader_loses_no_acknowledged_write(web: Cluster) -> No
 
     web.stop_daemon(leader)
     host.start_daemon()
-    web.wait_for_error(leader, "No space left on device")
+    _fill_log(web, leader, through=other)  # a clean stop frees SQLite's temporary files, so the last entry may fit now
     web.check_runs_tasks(leader, other)
     assert set(before) <= set(web.containers(leader))
 
@@ -179,6 +173,17 @@ def test_node_refuses_the_managers_of_another_cluster(two_clusters: Cluster) -> 
     two_clusters.host("w1").start_daemon()
     two_clusters.check_runs_tasks("w1", leader)
     wait_for("the node has no error", lambda: not two_clusters.error("w1"))
+
+
+def _fill_log(cluster: Cluster, name: str, through: str) -> None:
+    """Create large configs through a manager, until the manager `name` reports that its disk is full."""
+
+    def has_used_its_reserve() -> bool:
+        config = {"Name": uuid4().hex, "Data": base64.b64encode(os.urandom(400_000)).decode()}
+        ignoring_errors(lambda: cluster.api(through).post("/configs/create", config))()
+        return "No space left on device" in cluster.error(name)
+
+    wait_for(f"the log of {name} is full", has_used_its_reserve)
 
 
 def _settled_containers(cluster: Cluster, name: str) -> list[str]:

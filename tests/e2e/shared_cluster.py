@@ -41,10 +41,12 @@ class SharedCluster:
     def take_hosts(self) -> Cluster:
         """Return five new hosts. If the caller forms a cluster of them, `take` returns this cluster later."""
         self.close()
-        self._cluster, self._new = self._stack.enter_context(new_hosts(managers=3, workers=2)), {}
+        self._cluster = self._stack.enter_context(new_hosts(managers=3, workers=2))
         return self._cluster
 
     def close(self) -> None:
+        """Remove the hosts, so that `take` creates a new cluster."""
+        self._cluster, self._new = None, {}
         self._stack.close()
 
     def _is_restored(self, cluster: Cluster) -> bool:

@@ -1,18 +1,24 @@
 """Standby sessions between real daemons, and their return after a manager's power cut."""
 
-import os
-import signal
 import time
 
 import pytest
 
 from core.timing import timing
+from tests.e2e.shared_cluster import SharedCluster
 from tests.support.lab.cluster import Cluster, ignoring_errors
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 MANAGERS = ("m1", "m2", "m3")
 PORT = 8080
+
+
+@pytest.fixture(scope="module")
+def cluster(shared: SharedCluster) -> Cluster:
+    """Return a new cluster. After five minutes on busy CPUs, a node registers again to report them."""
+    shared.close()
+    return shared.take()
 
 
 def test_worker_stays_ready_when_the_leader_hangs_and_the_leader_returns_after_a_power_cut(cluster: Cluster) -> None:
@@ -22,22 +28,22 @@ def test_worker_stays_ready_when_the_leader_hangs_and_the_leader_returns_after_a
     wait_for("w1 is connected to all managers", lambda: all(_connections(cluster, name) for name in MANAGERS))
     old = cluster.leader()
     before = {name: _connections(cluster, name) for name in MANAGERS if name != old}
-    version = cluster.nodes(old)["w1"]["Version"]
+    worker = cluster.nodes(old)["w1"]
 
-    os.kill(cluster.daemon(old), signal.SIGSTOP)
-    new = wait_for(
-        "a new leader", ignoring_errors(lambda: next((name for name in before if _leads(cluster, name)), ""))
-    )
-    cluster.pyswarm(new, "service", "scale", "--detach", "web=2")
-    cluster.wait_running("web", 2, new)
+    with cluster.host(old).stalled():
+        new = wait_for(
+            "a new leader", ignoring_errors(lambda: next((name for name in before if _leads(cluster, name)), ""))
+        )
+        cluster.pyswarm(new, "service", "scale", "--detach", "web=2")
+        cluster.wait_running("web", 2, new)
 
-    assert cluster.nodes(new)["w1"]["Version"] == version, "w1 must stay ready"
-    assert _connections(cluster, new) == before[new]
-    assert set(containers) < set(cluster.containers("w1"))
-    assert len(cluster.tasks("web", new)) == 2
-    cluster.answers(cluster.host(new), PORT, 2)
+        assert cluster.nodes(new)["w1"] == worker, "w1 must stay ready, without any change"
+        assert _connections(cluster, new) == before[new]
+        assert set(containers) < set(cluster.containers("w1"))
+        assert len(cluster.tasks("web", new)) == 2
+        cluster.answers(cluster.host(new), PORT, 2)
 
-    cluster.host(old).poweroff()
+        cluster.host(old).poweroff()
     wait_for("the old leader is down", lambda: cluster.nodes(new)[old]["Status"]["State"] == "down")
     cluster.host(old).boot()
     cluster.wait_ready(5, new)

@@ -14,7 +14,7 @@ def live_note(release: api.Release) -> str:
     if release.get("WatchProlonged"):
         return "some requests have failed or are still open, so the watch waits for more"
     duration = format_duration(release["WatchTime"])
-    return f"the new version is live. You may leave: the cluster watches it for {duration}{undo}"
+    return f"the change is live. You may leave: the cluster watches it for {duration}{undo}"
 
 
 def evidence_lines(release: api.Release) -> list[str]:

@@ -159,7 +159,7 @@ def test_crawler_on_a_page_that_was_always_broken_reverts_nothing(shop: Shop):
     with visits(partial(get, shop), pause=0.5) as results:
         shop.write({"web": web("v2")})
         command = shop.start("deploy", "--resolve-image=never", "shop")
-        assert any("the new version is live" in line for line in command.stdout)
+        assert any("the change is live" in line for line in command.stdout)
         for _ in range(12):
             get(shop, "/legacy")
             wait_for_successes(results, 1)

@@ -22,7 +22,9 @@ the old version during their watch, the routes' `check`, and tasks that wait for
 LEVEL_0_6 = 8
 """Version 0.6.0 adds the plans of releases, the reasons of stops, the stacks' variables, and tasks that are prepared
 before the stop of the task that they replace."""
-LEVEL = LEVEL_0_6
+LEVEL_0_7 = 9
+"""Version 0.7.0 adds what the managers know of nodes' clocks, devices and mounts."""
+LEVEL = LEVEL_0_7
 """The level of this version."""
 LEVEL_HEADER = "Pyswarm-Feature-Level"
 """The header with the level in the daemon's response to a ping. An older daemon ignores newer fields of requests."""

@@ -37,7 +37,8 @@ RELEASE_0_2 = Release("5f1944b3", level=4)
 RELEASE_0_3 = Release("b15461ad", level=5)
 RELEASE_0_4 = Release("bb6b8db8", level=6)
 RELEASE_0_5 = Release("6aeb67e4", level=7)
-RELEASES = (RELEASE_0_1, RELEASE_0_2, RELEASE_0_3, RELEASE_0_4, RELEASE_0_5)
+RELEASE_0_6 = Release("31cddbc5", level=8)
+RELEASES = (RELEASE_0_1, RELEASE_0_2, RELEASE_0_3, RELEASE_0_4, RELEASE_0_5, RELEASE_0_6)
 
 
 def unpack(release: Release, folder: Path) -> Path:

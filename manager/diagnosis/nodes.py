@@ -21,6 +21,7 @@ from manager.queries.encryption import uses_encrypted_network
 from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind, about, whole_seconds
 from manager.queries.impairments import hang_of
 from manager.queries.ingress_network import ingress_bindings
+from manager.queries.node_addresses import data_path_of, encrypts_all, mismatch, usual_address
 from manager.queries.nodes import KEPT_RETURNS, hostname_of, is_silent, remedy_while_down, reports_engine_error
 from manager.queries.tasks import is_live
 from manager.state.store import View
@@ -56,8 +57,24 @@ def subject_of_node(node: Node) -> Subject:
 def of_nodes(view: View, now: int) -> Iterator[Finding]:
     """Yield the findings about all nodes."""
     yield from of_large_packets(view)
+    yield from _of_skipped_nodes(view)
     for node in with_encryption_problems(view, with_overlaps(view.nodes(), view.networks())):
         yield from about(subject_of_node(node), [*_of_node(view, node), *_often_silent(node, now)])
+
+
+def _of_skipped_nodes(view: View) -> Iterator[Finding]:
+    """Yield a finding for each node to whose address the other nodes cannot send the packets of networks."""
+    usual, is_all_encrypted = usual_address(view), encrypts_all(view)
+    for node in view.nodes():
+        if reason := mismatch(data_path_of(node), usual, is_all_encrypted):
+            yield Finding(
+                Code.DATA_PATH,
+                Severity.ERROR,
+                f"the other nodes skip this node in their networks: {reason}",
+                "give it an address of that kind, and run `pyswarm reconnect --advertise-addr ADDR` there, or "
+                "with `--data-path-addr ADDR` if it has joined with this flag",
+                subject=subject_of_node(node),
+            )
 
 
 def _of_node(view: View, node: Node) -> Iterator[Finding]:

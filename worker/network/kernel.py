@@ -21,12 +21,23 @@ from worker.network.fast_path import FAST_PATH, fast_path_table
 from worker.network.firewall_requirements import for_published, of_networks, unmet
 from worker.network.firewalls import firewalls, published_ports
 from worker.network.host_subnets import diverted
-from worker.network.links import Links, adapt_ports
-from worker.network.plan import BRIDGE_PREFIX, DEFAULT_LINK, EMPTY, NodeLink, bridge_name, plan, short
+from worker.network.links import Failures, Links, adapt_ports
+from worker.network.plan import (
+    BRIDGE_PREFIX,
+    DEFAULT_LINK,
+    EMPTY,
+    NodeLink,
+    bridge_name,
+    is_entry,
+    own_address,
+    peer_of,
+    plan,
+    short,
+)
 from worker.network.probe import prepare, small_mtu, wrong_settings
 from worker.network.rules import MARK, TABLE, backends, rules
 from worker.network.stale_connections import stale_connection_filter
-from worker.network.state import Networks
+from worker.network.state import KnownNetwork, Networks
 from worker.network.tunnel.device import TunnelDevice
 from worker.network.tunnel.encryption import Encryption
 from worker.network.tunnel.wireguard import KernelWireGuard
@@ -92,6 +103,8 @@ class Kernel:
         self._connections = Connections()
         self._backends: Mapping[str, frozenset[str]] = {}
         """For each network id: the addresses to which virtual IPs forward new connections."""
+        self.refused_peers: tuple[NodeReport, ...] = ()
+        """The peers whose entries the kernel has refused in the last call of `apply`."""
 
     def restore(self, networks: Networks) -> None:
         """Record the networks from before the daemon's restart.
@@ -103,7 +116,10 @@ class Kernel:
             self._encryption.restore(networks)
 
     def apply(self, networks: Networks) -> dict[str, str]:
-        """Set up exactly `networks`. Their bridges must exist already. The result maps network ids to errors."""
+        """Set up exactly `networks`. Their bridges must exist already. The result maps network ids to errors.
+
+        A refused entry of a peer is no error of its network; see `refused_peers`.
+        """
         with self._changing:
             return self._apply(networks)
 
@@ -122,13 +138,17 @@ class Kernel:
             self._forget_removed(backends(networks))
         except (PyswarmError, OSError) as error:
             return dict.fromkeys(networks, str(error))
-        return {
+        errors = {
             network_id: _explained(command, reason)
             # Only a network's first failure is returned, because this failure can cause the network's later failures.
             for command, reason in reversed(failures.items())
+            if not is_entry(command)
             for network_id in networks
             if short(network_id) in command or "route" in command
         } | {key: tunnel_error for key, network in networks.items() if tunnel_error and network.is_encrypted}
+        working = (network for key, network in networks.items() if key not in errors)
+        self.refused_peers = tuple(filter(None, (_refused_peers(network, failures) for network in working)))
+        return errors
 
     def _apply_tunnel(self, networks: Networks, link: NodeLink) -> tuple[str, str]:
         """Return the tunnel's `underlay`, and its error. An error does not concern plain networks."""
@@ -263,7 +283,7 @@ class Kernel:
             *unmet(needs, firewalls(self._nftables)),
             *self._engine_firewall.problems,
         )
-        return (*(NodeReport(ReportCode.HOST, text) for text in of_host), *diverted(networks))
+        return (*(NodeReport(ReportCode.HOST, text) for text in of_host), *diverted(networks), *self.refused_peers)
 
     def has_addresses(self) -> bool:
         """Return whether the host still has all IPv6 addresses of the networks."""
@@ -298,16 +318,23 @@ class Kernel:
         self._owner.close()
 
 
+def _refused_peers(network: KnownNetwork, failures: Failures) -> NodeReport | None:
+    """Return a report about the first peer of `network` whose entry is among the `failures`."""
+    for command in sorted(filter(is_entry, failures)):
+        if peer := peer_of(command, network):
+            message = (
+                f"network {network.settings.name}: a peer on node {peer.node_id} ({peer.node_addr}) is skipped, "
+                f"because the kernel refuses `{command}`: {failures[command]}"
+            )
+            return NodeReport(ReportCode.NETWORK, message, (network.id,))
+    return None
+
+
 def _explained(command: str, reason: str) -> str:
     if "Address already in use" in reason:
         return (
             "another program uses the UDP port that overlay networks need: stop that program (`ss -lunp` shows its "
             "name), or create the cluster with another --data-path-port"
-        )
-    if "Address family not supported" in reason:
-        return (
-            "some nodes send packets between nodes over IPv4, and others over IPv6: let all nodes join with "
-            "addresses of one kind (--data-path-addr)"
         )
     return f"the kernel refuses `ip {command}`: {reason}"
 
@@ -318,12 +345,6 @@ def interfaces() -> set[str]:
 
 def link_indexes() -> dict[str, int]:
     return {name: number for number, name in socket.if_nameindex()}
-
-
-def own_address(networks: Networks, node_id: str) -> str:
-    """Return the address at which the other nodes reach this node; empty if unknown."""
-    peers = (peer for network in networks.values() for peer in network.peers.values())
-    return next((peer.node_addr for peer in peers if peer.node_id == node_id), "")
 
 
 def own_link(networks: Networks, node_id: str) -> NodeLink:

@@ -30,6 +30,7 @@ from worker.network.events import LinkEvents
 from worker.network.host_subnets import host_routes, host_subnets
 from worker.network.kernel import Kernel
 from worker.network.neighbours import raise_neighbour_limits
+from worker.network.plan import without_unusable_peers
 from worker.network.probe import PUBLISHED_PORTS
 from worker.network.setup import HostSetup, OnIngress, remove_all
 from worker.network.state import KnownNetwork, merged
@@ -76,7 +77,10 @@ class NodeNetworks:
         self._names = NamePublisher(node_id, dns, (task for task, _ in database.tasks()))
         self._setup = HostSetup(node_id, kernel, bridges, self._names, on_ingress)
         self._on_ack = on_ack
-        self._networks = load(database)
+        self._node_id = node_id
+        self._described = load(database)
+        """The networks as the managers have described them."""
+        self._networks = without_unusable_peers(self._described, node_id)
         kernel.restore(self._networks)
         self._probes = Probes(node_id, self._report_probes)
         self._host_problems = self._find_problems()
@@ -138,7 +142,7 @@ class NodeNetworks:
                     await asyncio.sleep(SETTLE_TIME)
                     is_complete = await asyncio.to_thread(self._setup.adapt_ports)
                 except TimeoutError:
-                    is_complete = not self._ack.errors and not self._setup.has_leftovers
+                    is_complete = not (self._ack.errors or self._setup.has_leftovers or self._kernel.refused_peers)
                 is_known = bool(self._networks) or self._updated.is_set()
                 if is_known and (not is_complete or loop.time() > checked + CHECK_PERIOD):
                     try:
@@ -200,9 +204,9 @@ class NodeNetworks:
 
     async def apply(self, update: NetworkUpdate) -> NetworkAck:
         async with self._changed:
-            known = merged(self._networks, update)
-            save(self._database, self._networks, known)
-            self._networks = known
+            before, self._described = self._described, merged(self._described, update)
+            save(self._database, before, self._described)
+            self._networks = known = without_unusable_peers(self._described, self._node_id)
             self._names.forget_others(known)
             self._ack = await self._set_up(update.version)
             self._probes.follow(known)

@@ -5,6 +5,7 @@ to containers and nodes that the managers have announced.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
 from functools import lru_cache
 from hashlib import sha256
 from ipaddress import ip_address
@@ -12,6 +13,7 @@ from typing import NamedTuple
 
 from core.model.ingress import IngressNetwork
 from core.model.network import NetworkPeer, node_mac_address
+from core.model.node_addresses import can_send
 from core.ports import DATA_PATH_PORT
 from worker.network.state import KnownNetwork, Networks
 
@@ -115,6 +117,28 @@ def mtu(network: KnownNetwork, link: NodeLink) -> int:
     return min(int(wanted) if wanted.isdecimal() else _FULL_MTU, link.container_mtu)
 
 
+def own_address(networks: Networks, node_id: str) -> str:
+    """Return the address at which the other nodes reach this node; empty if unknown."""
+    peers = (peer for network in networks.values() for peer in network.peers.values())
+    return next((peer.node_addr for peer in peers if peer.node_id == node_id), "")
+
+
+def without_unusable_peers(networks: Networks, node_id: str) -> Networks:
+    """Return the networks without the peers to whose nodes this node cannot send packets.
+
+    Such a peer gets no entry, rule, name or client on this node. The managers report its node.
+    """
+    own = own_address(networks, node_id)
+    found = dict(networks)
+    for key, network in networks.items():
+        addresses = {peer.node_addr for peer in network.peers.values()} - {"", own}
+        is_encrypted = network.is_encrypted
+        if unusable := {address for address in addresses if not can_send(own, address, is_encrypted)}:
+            peers = {name: peer for name, peer in network.peers.items() if peer.node_addr not in unusable}
+            found[key] = replace(network, peers=peers)
+    return found
+
+
 def ingress_network(networks: Networks) -> IngressNetwork | None:
     for network in networks.values():
         if network.settings.ingress:
@@ -140,12 +164,29 @@ def plan(networks: Networks, node_id: str, link: NodeLink = DEFAULT_LINK, has_tu
             destination = _destination(peer, is_encrypted)
             if peer.node_id == node_id or not destination:
                 continue
-            # A peer without addresses is a node in the ingress network.
-            mac = mac_address(peer.addresses) if peer.addresses else node_mac_address(peer.node_id)
+            mac = _mac_of(peer)
             nodes[name, mac] = destination
             for address in peer.addresses:
                 neighbours[name, address] = mac
     return Plan(devices, nodes, frozenset(nodes), neighbours, frozenset(_virtual_ips(networks)))
+
+
+def _mac_of(peer: NetworkPeer) -> str:
+    """Return the peer's MAC address. A peer without addresses is a node in the ingress network."""
+    return mac_address(peer.addresses) if peer.addresses else node_mac_address(peer.node_id)
+
+
+def is_entry(command: str) -> bool:
+    """Return whether a line of `Commands` concerns a single peer."""
+    return command.startswith(("fdb ", "neigh "))
+
+
+def peer_of(command: str, network: KnownNetwork) -> NetworkPeer | None:
+    """Return the peer that the entry in `command` is for; None if it is not, or no longer, in `network`."""
+    words = set(command.split())
+    if device_name(network.id) not in words:
+        return None
+    return next((peer for peer in network.peers.values() if _mac_of(peer) in words), None)
 
 
 def _device(network: KnownNetwork, link: NodeLink) -> Device:

@@ -20,6 +20,7 @@ from worker.network.state import Networks, merged
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(120)]
 
 PORT = 80
+FIRST = "net1".ljust(25, "x")
 VIRTUAL_IP, EMPTY = "fd00:1::2", "fd00:1::9"
 """The addresses of a service with the containers `a` and `b`, and of a service without containers."""
 
@@ -169,10 +170,14 @@ def test_containers_in_an_internal_network_reach_no_host(mesh: Mesh, target: str
         mesh.containers["closed"].call(socket.create_connection, (target, PORT), 0.5)
 
 
-def test_mix_of_ipv4_and_ipv6_nodes_is_an_error(mesh: Mesh) -> None:
-    key, known = next(iter(mesh.networks.items()))
-    other = {"192.168.55.2": "fd55::2", "fd55::2": "192.168.55.2"}[known.peers["b"].node_addr]
-    peers = {**known.peers, "b": replace(known.peers["b"], node_addr=other)}
-    errors = mesh.hosts[1].call(mesh.kernels[1].apply, {**mesh.networks, key: replace(known, peers=peers)})
-    assert errors[key].startswith("some nodes send packets between nodes over IPv4, and others over IPv6")
-    mesh.apply(1, mesh.networks)
+def test_entry_that_the_kernel_refuses_is_reported_and_fails_no_network(mesh: Mesh) -> None:
+    is_ipv6 = ":" in mesh.networks[FIRST].peers["a"].node_addr
+    odd = replace(peer("odd", 1, 7, 3), node_addr="192.168.55.3" if is_ipv6 else "fd55::3", serving=False)
+    try:
+        mesh.apply(1, merged(mesh.networks, NetworkUpdate(changes=(NetworkChange(FIRST, peers=(odd,)),))))
+        (report,) = mesh.kernels[1].refused_peers
+        assert f"network n1: a peer on node host3 ({odd.node_addr}) is skipped" in report.message
+        assert mesh.containers["a"].call(ask, "10.0.1.4", PORT).startswith("b ")
+    finally:
+        mesh.apply(1, mesh.networks)
+    assert mesh.kernels[1].refused_peers == ()

@@ -1,8 +1,19 @@
+from dataclasses import replace
+
 import pytest
 
 from core.model import NetworkService, NetworkUpdate
 from tests.unit.worker.network.networks import HERE, known, network, network_id, peer
-from worker.network.plan import EMPTY, NodeLink, bridge_name, commands, device_name, mac_address, plan
+from worker.network.plan import (
+    EMPTY,
+    NodeLink,
+    bridge_name,
+    commands,
+    device_name,
+    mac_address,
+    plan,
+    without_unusable_peers,
+)
 from worker.network.state import merged
 
 DB = NetworkService("db", ("db",), ("10.0.1.2",))
@@ -74,3 +85,15 @@ def test_removed_network_needs_only_the_removal_of_its_device_and_routes() -> No
     assert forwarding == ()
     assert addresses == ("route delete local 10.0.1.2 dev lo table local proto 140",)
     assert plan(gone, HERE) == EMPTY
+
+
+@pytest.mark.parametrize("is_encrypted", [False, True])
+@pytest.mark.parametrize("address", ["2001:db8::3", "127.0.0.1", "0.0.0.0", "224.0.0.1", "fe80::1%eth0", "w1.example"])
+def test_peer_with_an_unusable_address_is_skipped(address: str, is_encrypted: bool) -> None:
+    odd = replace(peer("c", "10.0.1.5"), node_id="odd", node_addr=address)
+    change = network(1, peer("a", "10.0.1.3"), peer("b", "10.0.1.4", "there"), odd)
+    change = replace(change, settings=replace(change.settings, options={"encrypted": "true"} if is_encrypted else {}))
+    (usable,) = without_unusable_peers(known(change), HERE).values()
+    fits_the_tunnel = is_encrypted and address == "2001:db8::3"
+    expected = ["a", "b", "c"] if fits_the_tunnel else ["a", "b"]
+    assert list(usable.peers) == [backend.task_id for backend in usable.backends("db")] == expected

@@ -1,0 +1,44 @@
+"""Findings about the addresses of nodes."""
+
+from dataclasses import replace
+
+import pytest
+
+from core.model import Network, NetworkSpec, NodeState, Role
+from manager.diagnosis import Code
+from manager.diagnosis.cluster import of_objects
+from tests.support.memory.volume_cluster import VolumeCluster
+
+
+def with_addresses(*addresses: str, is_encrypted: bool = False) -> VolumeCluster:
+    """Return a cluster of the managers `a` and `b`, and the worker `c`."""
+    cluster = VolumeCluster()
+    for name, address in zip("abc", addresses, strict=True):
+        role = Role.WORKER if name == "c" else Role.MANAGER
+        cluster.change_node(name, role=role, status=replace(cluster.node(name).status, addr=address))
+    options = {"encrypted": "true"} if is_encrypted else {}
+    cluster.write(lambda tx: tx.create(Network("back", spec=NetworkSpec("back", options=options))))
+    return cluster
+
+
+def skipped(cluster: VolumeCluster) -> dict[str, str]:
+    findings = of_objects(cluster.store, cluster.now)
+    return {item.subject.name: item.message for item in findings if item.code is Code.DATA_PATH}
+
+
+@pytest.mark.parametrize("odd", "abc")
+@pytest.mark.parametrize("state", [NodeState.READY, NodeState.DOWN])
+@pytest.mark.parametrize(
+    ("address", "reason"),
+    [("2001:db8::1", "is an IPv6 address"), ("127.0.0.1", "is a loopback address"), ("w1", "is not the IP address")],
+)
+def test_only_the_node_with_an_unusable_address_is_named(odd: str, state: NodeState, address: str, reason: str):
+    cluster = with_addresses(*(address if name == odd else f"192.0.2.{ord(name)}" for name in "abc"))
+    cluster.change_node(odd, status=replace(cluster.node(odd).status, state=state))
+    ((name, message),) = skipped(cluster).items()
+    assert name == odd
+    assert f"its address {address} {reason}" in message
+
+
+def test_encrypted_networks_may_mix_ip_versions():
+    assert not skipped(with_addresses("192.0.2.1", "192.0.2.2", "2001:db8::1", is_encrypted=True))

@@ -158,6 +158,6 @@ class ContainerSpec:
     oom_score_adj: int = 0
     privileges: Privileges | None = None
     run_options: RunOptions | None = field(default=None, metadata={"pyswarm_only": True})
-    registry_auth: str = field(default="", repr=False)
+    registry_auth: str = field(default="", repr=False, compare=False)
     """Docker's X-Registry-Auth header for pulling the image. API responses never contain it. Only nodes that run a task
-    of the service receive it."""
+    of the service receive it. Comparisons ignore it, because a new login is no new version of a service."""

@@ -22,6 +22,7 @@ from core.settings.routes import is_router
 from core.settings.service import with_kept_replicas
 from core.settings.stops import StopReason
 from manager.control.engine_checks import check_engine_needs
+from manager.control.logins import changes_no_setting, has_new_login, store_login
 from manager.control.networks import with_network_ids
 from manager.control.references import check_references
 from manager.control.superseding import note_change, note_removal
@@ -31,6 +32,7 @@ from manager.orchestrator.start_conditions import wait_reason
 from manager.orchestrator.update_details import requested_rollback
 from manager.orchestrator.update_status import HALTED, is_unfinished, state_of
 from manager.queries.handover import may_share_ports
+from manager.queries.logins import login_of
 from manager.queries.lookup import find_service
 from manager.queries.sidecars import changes_group, is_sidecar
 from manager.queries.stopped import start_command
@@ -95,12 +97,15 @@ def update_service(
     """Replace the service's spec. The service's `meta.version` increases even if the spec is the same.
 
     For jobs, see `updated_job`. For other services, an update with the same spec resumes a paused update.
-    An autoscaled service keeps its number of replicas.
+    An autoscaled service keeps its number of replicas. If only the registry login is new, nothing else changes.
 
     Raise NotFound for an unknown service or network, and OutOfSequence for an outdated `version`. Raise InvalidArgument
     if `spec` changes the name or the mode, or contains a port in use, an unknown secret or an unknown config.
     """
     service = _at_version(tx, service_id, version)
+    if has_new_login(tx, spec, service) and changes_no_setting(_as_stored(tx, spec, service), service):
+        store_login(tx, service, login_of(spec), by)
+        return
     with within_quota(tx, service.spec.name):
         store_spec(tx, service, spec, now, by, with_stack)
         note_change(tx, service, tx.service(service_id), by)
@@ -110,7 +115,7 @@ def store_spec(tx: Transaction, service: Service, spec: ServiceSpec, now: int, b
     """Do the work of `update_service`."""
     _check_identity(service, spec)
     policy.check_change(tx, spec)
-    spec = with_kept_replicas(with_route_ports(with_network_ids(tx, spec), service.spec), service.spec)
+    spec = _as_stored(tx, spec, service)
     _check_ports(tx, service.id, spec)
     check_fixed_addresses(tx, spec)
     check_proxied_ports(tx, spec, service)
@@ -229,6 +234,11 @@ def _at_version(tx: Transaction, service_id: str, version: int) -> Service:
     if service.meta.version != version:
         raise OutOfSequence
     return service
+
+
+def _as_stored(view: View, spec: ServiceSpec, service: Service) -> ServiceSpec:
+    """Return `spec` with the ids of its networks, and with the values that an update keeps."""
+    return with_kept_replicas(with_route_ports(with_network_ids(view, spec), service.spec), service.spec)
 
 
 def _check_identity(service: Service, spec: ServiceSpec) -> None:

@@ -7,6 +7,7 @@ from core.codec import encode, pack_tasks
 from core.model import Secret, SecretOrConfig, SecretOrConfigKey, Task, TaskState
 from core.model.secrets_and_configs import key_of, references_of, with_labels
 from manager.queries.clients import drain_timeout_of
+from manager.queries.logins import with_current_login
 from manager.queries.teams import confined
 from manager.state.store import View
 from proto import dispatcher_pb2 as pb
@@ -153,7 +154,7 @@ class NodeAssignments:
             kind=pb.Assignments.COMPLETE if first else pb.Assignments.INCREMENTAL,
             applies_to=self._sequence - 1,
             results_in=self._sequence,
-            tasks=pack_tasks(confined(view, task) for task in changed),
+            tasks=pack_tasks(confined(view, with_current_login(view, task)) for task in changed),
             removed=removed,
             released=released,
             connected=connected,

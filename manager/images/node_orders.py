@@ -27,6 +27,7 @@ from manager.images.catalog import MAX_IMAGES
 from manager.images.holders import is_up
 from manager.images.orders import order_for, with_status
 from manager.images.usage import needed_in_engines
+from manager.queries.logins import with_current_login
 from manager.state.store import Event, View
 from manager.storage.feed import MAX_ERROR
 from proto import model_pb2
@@ -147,7 +148,9 @@ class NodeImageOrders:
 
     def _specs(self, view: View) -> Collection[TaskSpec]:
         tasks = view.tasks_of_node(self._node_id)
-        return {id(t.spec): t.spec for t in tasks if TaskState.ASSIGNED <= t.status.state <= TaskState.RUNNING}.values()
+        unfinished = (task for task in tasks if TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING)
+        by_spec = {id(task.spec): task for task in unfinished}
+        return [with_current_login(view, task).spec for task in by_spec.values()]
 
 
 def _pulled(volumes: VolumeOrders | None) -> Iterator[VolumeImage]:

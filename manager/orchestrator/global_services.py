@@ -6,6 +6,7 @@ from core.ids import IdSource
 from core.model import HostPath, Node, Service, ServiceMode, Task, TaskState, Team
 from core.settings.stops import StopReason
 from manager.orchestrator.restart import gets_tasks, may_replace, restart
+from manager.queries.logins import login_changed
 from manager.queries.nodes import node_changed
 from manager.queries.paths import admits_all, changed_paths, is_checked, users_of, uses_of
 from manager.queries.sidecars import is_sidecar, main_of
@@ -77,7 +78,7 @@ class GlobalOrchestrator:
                 self._services.pop(item.id, None)
                 if is_sidecar(item):
                     self._add_service(tx, item)
-            elif spec_changed(event):
+            elif spec_changed(event) or login_changed(event):
                 self._add_service(tx, item)
                 if isinstance(event.old, Service) and (former := main_of(tx, event.old)) is not None:
                     self._add_service(tx, former)

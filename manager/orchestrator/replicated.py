@@ -15,6 +15,7 @@ from manager.orchestrator.restart import is_filled, restart
 from manager.queries.bindings import can_bind, has_slot_volumes, own_slots
 from manager.queries.clients import is_switching
 from manager.queries.conditions import Condition, condition_of
+from manager.queries.logins import login_changed
 from manager.queries.nodes import must_leave, node_changed
 from manager.queries.sidecars import is_sidecar, members_of
 from manager.queries.stopped import ended_with_service
@@ -100,7 +101,7 @@ class ReplicatedOrchestrator:
             if event.kind is EventKind.DELETE:
                 self._plans.pop(item.id, None)
                 self._ordered.discard(item.id)
-            elif spec_changed(event) or was_autoscaled(event):
+            elif spec_changed(event) or login_changed(event) or was_autoscaled(event):
                 self._services.add(item.id)
         elif isinstance(item, Task):
             if event.kind is not EventKind.DELETE:

@@ -72,7 +72,7 @@ def backoff_end(view: View, service: Service, task: Task, now: int) -> int:
     """
     if not was_rejected(task) and not _ran_out_of_memory_again(task):
         return 0
-    if task.spec_version != service_for(service, task).spec_version:
+    if task.is_excused or task.spec_version != service_for(service, task).spec_version:
         return 0
     policy = task.spec.restart or RestartPolicy()
     if policy.max_attempts or policy.condition is RestartCondition.NONE:

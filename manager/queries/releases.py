@@ -223,7 +223,6 @@ def _comparable(spec: ServiceSpec) -> ServiceSpec:
     task = without_defaults(spec.task)
     container = replace(
         task.container,
-        registry_auth="",
         env=tuple(sorted(task.container.env, key=lambda variable: variable.partition("=")[0])),
         secrets=tuple(sorted(task.container.secrets, key=repr)),
         configs=tuple(sorted(task.container.configs, key=repr)),

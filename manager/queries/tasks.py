@@ -254,16 +254,10 @@ class _Pair:
 
 @lru_cache(maxsize=256)
 def _compare(pair: _Pair) -> _Difference:
-    one, other = (
-        without_defaults(_without_credentials(without_volume_settings(spec))) for spec in (pair.one, pair.other)
-    )
+    one, other = (without_defaults(without_volume_settings(spec)) for spec in (pair.one, pair.other))
     if one == other:
         return _Difference.NONE
     return _Difference.CONSTRAINTS if _without_constraints(one) == _without_constraints(other) else _Difference.MORE
-
-
-def _without_credentials(spec: TaskSpec) -> TaskSpec:
-    return replace(spec, container=replace(spec.container, registry_auth=""))
 
 
 def _without_constraints(spec: TaskSpec) -> TaskSpec:

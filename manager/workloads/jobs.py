@@ -12,6 +12,7 @@ from core.ids import IdSource
 from core.model import Availability, HostPath, Node, NodeState, Service, ServiceMode, Task, TaskState
 from core.settings.stops import StopReason
 from manager.orchestrator.restart import is_filled, replace_task, restart
+from manager.queries.logins import login_changed
 from manager.queries.nodes import node_changed
 from manager.queries.paths import changed_paths, users_of
 from manager.queries.sidecars import is_sidecar
@@ -101,7 +102,7 @@ class JobOrchestrator:
         if isinstance(item, Service):
             if event.kind is EventKind.DELETE:
                 self._runs.pop(item.id, None)
-            elif spec_changed(event) or _run_changed(event):
+            elif spec_changed(event) or login_changed(event) or _run_changed(event):
                 self._services.add(item.id)
         elif isinstance(item, Task):
             if item.service_id in self._runs and (is_dead(item) or event.kind is EventKind.DELETE):

@@ -25,6 +25,7 @@ from manager.control.validation import validate_service_spec
 from manager.images.catalog import with_pinned_image
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import HALTED, has_unfinished_revert, state_of
+from manager.queries.logins import login_of, with_login
 from manager.queries.releases import (
     Specs,
     active_release,
@@ -139,7 +140,7 @@ class _Plan:
             action = _WITHOUT_RUN.get(action, action)
         earlier = self._earlier_spec(name, service, action, runs_once)
         if action in _UNCHANGED and service is not None:
-            self.wanted[name] = service.spec
+            self.wanted[name] = with_credentials(service.spec, current=self.wanted.get(name), view=self._view)
         elif action == Action.SKIP:
             del self.wanted[name]
         if action == Action.KEEP and not is_same_spec(earlier, self.wanted.get(name)):
@@ -177,12 +178,9 @@ def with_credentials(
     spec: ServiceSpec, credentials: str = "", current: ServiceSpec | None = None, view: View | None = None
 ) -> ServiceSpec:
     """Return `spec` with the given credentials, else those of `current` if `keeps_credentials`, else its own."""
-    own = spec.task.container
     if current is not None and keeps_credentials(view, spec, current):
-        credentials = credentials or current.task.container.registry_auth
-    return replace(
-        spec, task=replace(spec.task, container=replace(own, registry_auth=credentials or own.registry_auth))
-    )
+        credentials = credentials or login_of(current)
+    return with_login(spec, credentials or login_of(spec))
 
 
 def _action(view: View, spec: ServiceSpec | None, service: Service | None, is_one_shot: bool, is_named: bool) -> Action:
@@ -190,8 +188,7 @@ def _action(view: View, spec: ServiceSpec | None, service: Service | None, is_on
         return Action.KEEP if service is None else Action.REMOVE
     if service is None:
         return Action.CREATE
-    has_new_credentials = spec.task.container.registry_auth != service.spec.task.container.registry_auth
-    if has_new_credentials or not is_same_spec(spec, service.spec):
+    if not is_same_spec(spec, service.spec):
         return Action.UPDATE
     if is_one_shot:
         is_due = spec.mode.is_job or not has_completed(view, service)

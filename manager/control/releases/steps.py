@@ -254,8 +254,7 @@ def _update(
     tx: Transaction, release: Release, member: ReleasedService, service: Service, spec: ServiceSpec, now: int
 ) -> None:
     is_revert = release.state == State.REVERTING
-    if is_revert:
-        spec = with_credentials(spec, current=service.spec, view=tx)
+    spec = with_credentials(spec, current=service.spec, view=tx)  # the service has the newest login
     force_update = force_update_of(release, spec, service)
     if member.is_one_shot and _must_run_again(tx, service, spec):
         force_update += 1

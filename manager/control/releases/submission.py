@@ -32,6 +32,7 @@ from manager.control.networks import create_network
 from manager.control.references import version_with
 from manager.control.releases.backups import BackupFailed, advance_backups
 from manager.control.releases.expiry import next_expiry
+from manager.control.releases.logins import only_repeats, store_logins
 from manager.control.releases.one_shots import busy_one_shots, halt_one_shots
 from manager.control.releases.planning import about_service, plan_release
 from manager.control.releases.renames import check_handovers
@@ -176,13 +177,14 @@ def _store_release(
     release = replace(plan_release(tx, request, memory), id=release_id, objects=objects)
     expiry = next_expiry(tx, request, expiry, unpacked(release.specs).wanted.values(), now)
     skipped = tuple(member.name for member in release.services if member.action == Action.SKIP)
+    logins = store_logins(tx, release)
     if active is not None and active.state != State.REVERTING and _has_same_specs(release, active):
         set_expiry(tx, stack, expiry)
-        return ReleaseResult(Outcome.JOINED, active, objects, skipped)
-    if active is None and not changed_services(release):
+        return ReleaseResult(Outcome.JOINED, active, objects + logins, skipped)
+    if active is None and (not changed_services(release) or (logins and only_repeats(tx, release))):
         set_expiry(tx, stack, expiry)
         note_unchanged(tx, request, release.options.may_stop_first)
-        return ReleaseResult(Outcome.UNCHANGED, None, objects, skipped)
+        return ReleaseResult(Outcome.UNCHANGED, None, objects + logins, skipped)
     if (size := len(dump(release))) > MAX_SIZE:
         reason = (
             f"the specs of stack {stack} have {format_size(size)} after compression, and a release can have "

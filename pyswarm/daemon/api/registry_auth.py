@@ -1,11 +1,11 @@
 """X-Registry-Auth: the credentials with which nodes pull a service's image. API responses must not contain them."""
 
-from dataclasses import replace
-
 from aiohttp import web
 
 from core.errors import FailedPrecondition, InvalidArgument
 from core.model import Service, ServiceSpec
+from manager.control.logins import changes_no_setting
+from manager.queries.logins import login_of, with_login
 from manager.queries.teams import keeps_credentials
 from pyswarm.daemon.http.request import node_of
 from pyswarm.daemon.wire.registry_auth import HEADER, checked_credentials
@@ -29,8 +29,14 @@ def with_credentials(spec: ServiceSpec, request: web.Request, current: Service |
         if former is None:
             raise FailedPrecondition("service does not have a previous spec")
         if keeps_credentials(node_of(request).view(), spec, former):
-            credentials = former.task.container.registry_auth
-    if credentials == spec.task.container.registry_auth:
-        return spec
-    container = replace(spec.task.container, registry_auth=credentials)
-    return replace(spec, task=replace(spec.task, container=container))
+            credentials = login_of(former)
+    return spec if credentials == login_of(spec) else with_login(spec, credentials)
+
+
+def only_repeats_login(spec: ServiceSpec, request: web.Request, current: Service) -> bool:
+    """Return whether the request has the stored login and the stored settings.
+
+    The leader could not tell it from an update without a login, which resumes a paused update or runs a job again.
+    """
+    login = request.headers.get(HEADER, "")
+    return bool(login) and login == login_of(current.spec) and changes_no_setting(spec, current)

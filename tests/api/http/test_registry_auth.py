@@ -10,6 +10,7 @@ from typing import Any
 import aiohttp
 import pytest
 
+from core.model import UpdateState, UpdateStatus
 from pyswarm.daemon.node_api import InitRequest
 from tests.support.fakes.fake_node import FakeNode
 
@@ -108,3 +109,12 @@ async def test_error_does_not_contain_the_malformed_credentials(session, manager
     async with session.post(f"{BASE}/services/create", json=spec(), headers={"X-Registry-Auth": header}) as response:
         answer = await response.json()
     assert (response.status, answer["message"]) == (400, "X-Registry-Auth is not base64 of a JSON object")
+
+
+@pytest.mark.parametrize(("header", "state"), [(OLD, "paused"), (NEW, "paused"), ("", None)])
+async def test_only_an_update_without_a_login_resumes_a_paused_update(session, manager, header, state):
+    paused = UpdateStatus(UpdateState.PAUSED)
+    await manager.cluster.write(lambda tx: tx.change(tx.service_by_name("web"), update_status=paused))
+    assert (await update(session, manager, "busybox", header))[0] == 200
+    async with session.get(f"{BASE}/services/web") as response:
+        assert (await response.json()).get("UpdateStatus", {}).get("State") == state

@@ -29,7 +29,7 @@ from pyswarm.daemon.api.author import author
 from pyswarm.daemon.api.handlers.hazards import data_warnings
 from pyswarm.daemon.api.host_addresses import with_host_addresses
 from pyswarm.daemon.api.own_fields import with_no_new_privileges, with_own_fields
-from pyswarm.daemon.api.registry_auth import with_credentials
+from pyswarm.daemon.api.registry_auth import only_repeats_login, with_credentials
 from pyswarm.daemon.api.sidecar_view import with_main_counts
 from pyswarm.daemon.http.audit import log_change
 from pyswarm.daemon.http.errors import rpc
@@ -113,6 +113,8 @@ async def update(request: web.Request) -> web.Response:
             spec = _with_omitted_fields(request, spec, body, current.spec)
             warnings = data_warnings(request, spec, current)
         spec = with_credentials(spec, request, current)
+        if current.meta.version == wanted and only_repeats_login(spec, request, current):
+            return json_response(api.Warnings(Warnings=warnings or None))
         service = await rpc(cluster.update_service(current.id, wanted, spec, author(request), _is_with_stack(request)))
         log_change(request, current.spec.name, "update")
         warnings += warnings_about(request, spec, current, service)

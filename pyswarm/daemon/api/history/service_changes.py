@@ -11,6 +11,7 @@ from core.settings.service import settings_of
 from core.units import format_duration
 from core.words import pluralize
 from manager.orchestrator.update_details import details_of
+from manager.queries.logins import login_of
 from pyswarm.common import api
 from pyswarm.common.spec_changes import changes, other_versions
 from pyswarm.daemon.wire.service import show_service_spec
@@ -50,12 +51,12 @@ def steps(old: Service, new: Service, network_names: Mapping[str, str]) -> Itera
     status = new.update_status or UpdateStatus()
     if new.autoscale is not None and new.autoscale != old.autoscale:
         old = replace(old, spec=replace(old.spec, replicas=new.spec.replicas))  # no user has changed the number
-    if new.spec != old.spec:
+    if new.spec != old.spec or login_of(new.spec) != login_of(old.spec):
         # There is no text if, for example, only the order of the environment variables has changed.
         changed = ("; ".join(_spec_changes(old, new, network_names)) or "settings") + _author(new)
         # A rollback completes in the same change if the old tasks have never stopped.
         is_instant = status.state is UpdateState.ROLLBACK_COMPLETED and status != old.update_status
-        if status.state is UpdateState.ROLLBACK_STARTED or is_instant:
+        if new.spec != old.spec and (status.state is UpdateState.ROLLBACK_STARTED or is_instant):
             # A revert has the status of a manual rollback, which leaders of all versions act on.
             is_revert = new.release is not None and new.release.is_revert and new.release != old.release
             yield Step("rolled back", changed if is_revert else f"{details_of(status).summary}: {changed}")
@@ -98,7 +99,7 @@ def _spec_changes(earlier: Service, later: Service, network_names: Mapping[str, 
             yield "a run started by --force"
     elif old.task.force_update != new.task.force_update:
         yield "all tasks replaced by --force"
-    if old.task.container.registry_auth != new.task.container.registry_auth:
+    if login_of(old) != login_of(new):
         yield "credentials for the registry"
 
 

@@ -78,13 +78,12 @@ def test_RST_10_accepted_task_starts_after_the_restart_delay_and_resets_the_back
     assert reject_for(cluster, web, 16) == [5, 5, 5]
 
 
-@pytest.mark.parametrize("change", [{"env": ("A=1",)}, {"registry_auth": "new"}])
-def test_RST_10_new_spec_or_new_credentials_end_the_backoff(change: dict[str, object]):
+def test_RST_10_new_spec_ends_the_backoff():
     cluster = SmallCluster(nodes=1)
     web = cluster.create(spec(image="missing"))
     reject_for(cluster, web, 140)
     assert not cluster.live(web.id)
-    task = replace(web.spec.task, container=replace(web.spec.task.container, **change))
+    task = replace(web.spec.task, container=replace(web.spec.task.container, env=("A=1",)))
     cluster.update(web.id, replace(web.spec, task=task))
     (new,) = cluster.live(web.id)
     assert new.failures is None

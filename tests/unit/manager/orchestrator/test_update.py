@@ -145,22 +145,6 @@ def test_UPD_02_change_outside_the_task_spec_restarts_no_task(cluster: SmallClus
     assert state(cluster, service.id) is UpdateState.UNKNOWN
 
 
-def test_UPD_02_new_registry_credentials_apply_only_to_later_tasks(cluster: SmallCluster) -> None:
-    def with_credentials(text: str) -> ServiceSpec:
-        made = spec(2)
-        return replace(made, task=replace(made.task, container=replace(made.task.container, registry_auth=text)))
-
-    service = deploy(cluster, with_credentials("old"))
-    before = [task.id for task in cluster.tasks(service.id)]
-    cluster.update(service.id, with_credentials("new"))
-    cluster.run_agents()
-    assert [task.id for task in cluster.tasks(service.id)] == before
-    cluster.update(service.id, replace(with_credentials("new"), replicas=3))
-    cluster.run_agents()
-    (later,) = [task for task in cluster.tasks(service.id) if task.id not in before]
-    assert later.spec.container.registry_auth == "new"
-
-
 def test_UPD_03_new_constraints_restart_only_tasks_on_unsuitable_nodes() -> None:
     cluster = SmallCluster()
     for number in range(4):

@@ -3939,6 +3939,7 @@ class UnnamedVolume(_message.Message):
     IMAGE_ID_FIELD_NUMBER: _builtins.int
     HAS_IMAGE_FILES_FIELD_NUMBER: _builtins.int
     IS_WRITTEN_FIELD_NUMBER: _builtins.int
+    IS_SNAPSHOT_FIELD_NUMBER: _builtins.int
     service_id: _builtins.str
     service_name: _builtins.str
     slot: _builtins.int
@@ -3947,6 +3948,7 @@ class UnnamedVolume(_message.Message):
     image_id: _builtins.str
     has_image_files: _builtins.bool
     is_written: _builtins.bool
+    is_snapshot: _builtins.bool
     def __init__(
         self,
         *,
@@ -3958,10 +3960,11 @@ class UnnamedVolume(_message.Message):
         image_id: _builtins.str = ...,
         has_image_files: _builtins.bool = ...,
         is_written: _builtins.bool = ...,
+        is_snapshot: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_image_files", b"has_image_files", "image", b"image", "image_id", b"image_id", "is_written", b"is_written", "service_id", b"service_id", "service_name", b"service_name", "slot", b"slot", "target", b"target"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_image_files", b"has_image_files", "image", b"image", "image_id", b"image_id", "is_snapshot", b"is_snapshot", "is_written", b"is_written", "service_id", b"service_id", "service_name", b"service_name", "slot", b"slot", "target", b"target"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -53,6 +53,8 @@ class UnnamedVolume:
     """Whether the volume began with files of this image."""
     is_written: bool = False
     """False only for a database or queue, which may write its first file when it stops."""
+    is_snapshot: bool = False
+    """Whether its only files are snapshots of a store that keeps its data in memory, such as Redis by default."""
 
 
 class CopyKind(IntEnum):

@@ -5,9 +5,8 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
-import psutil
-
 from core.linux.filesystems import Usage, space_of
+from core.linux.memory import read_memory
 from core.linux.pids import pid_usage
 from core.model import Shortage
 
@@ -52,7 +51,7 @@ class Pressure:
                 space = space_of(disk)
                 yield Shortage.DISK, space.bytes
                 yield Shortage.INODES, space.inodes
-        memory = psutil.virtual_memory()
-        yield Shortage.MEMORY, Usage(memory.total - memory.available, memory.available)
+        memory = read_memory()
+        yield Shortage.MEMORY, Usage(memory.used, memory.available)
         with suppress(OSError):  # a sandbox may hide these files
             yield Shortage.PIDS, pid_usage(self._cgroup)

@@ -8,6 +8,7 @@ from pathlib import Path
 from core.linux.cgroups import Cgroup
 from core.linux.inotify import NewEntries
 from core.linux.kernel_log import last_global_oom_kill
+from core.linux.memory import read_memory
 from worker.eviction.rules import Reading
 from worker.usage.reader import kernel_text
 
@@ -24,11 +25,9 @@ class NodeMemory:
 
     def read(self) -> Reading:
         """Return the present figures. A kernel without pressure stall information shows no stalls."""
-        text = kernel_text(f"{self._processes}/meminfo")
-        names = ("MemTotal", "MemAvailable", "SwapTotal", "SwapFree", "SwapCached")
-        total, available, swap, swap_free, cached = (_number_after(f"{name}: +", text) << 10 for name in names)
+        memory = read_memory(self._processes)
         stalled = _number_after("full .*total=", kernel_text(f"{self._processes}/pressure/memory")) / 1e6
-        return Reading(time.monotonic(), total, available, swap - swap_free - cached, swap_free, stalled)
+        return Reading(time.monotonic(), memory.total, memory.available, memory.swap_used, memory.swap_free, stalled)
 
     def new_kill(self) -> str:
         """Return the cgroup in which the kernel has killed for the node's memory since the last call; else ''."""

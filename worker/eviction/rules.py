@@ -25,7 +25,7 @@ _LAST_PART = 0.1
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """The node's memory in bytes. `available` includes the page cache."""
+    """The node's memory in bytes, as in `core.linux.memory.Memory`."""
 
     at: float
     total: int

@@ -8,6 +8,7 @@ import psutil
 
 from core.errors import FailedPrecondition
 from core.linux import tcp_connections
+from core.linux.memory import read_memory
 from core.linux.tcp_connections import Connection
 from core.model import Task, TaskState
 from worker.network.namespace import call_inside
@@ -117,4 +118,4 @@ def _has_memory_for_copies(pids: Iterable[int]) -> bool:
     for process in processes:
         with suppress(psutil.Error):
             used += process.memory_info().rss
-    return psutil.virtual_memory().available >= _MEMORY_FACTOR * used
+    return read_memory().available >= _MEMORY_FACTOR * used

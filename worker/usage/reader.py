@@ -8,6 +8,7 @@ from pathlib import Path
 import psutil
 
 from core.linux.cgroups import parse_groups
+from core.linux.memory import read_memory
 from worker.usage.counters import Counters, parse_interfaces, parse_v1, parse_v2
 from worker.usage.sample import Machine
 
@@ -21,9 +22,9 @@ class RunningContainer:
 
 
 def read_machine() -> Machine:
-    times, memory = psutil.cpu_times(), psutil.virtual_memory()
+    times, memory = psutil.cpu_times(), read_memory()
     used = times.user + times.nice + times.system + times.irq + times.softirq
-    return Machine(os.cpu_count() or 1, used, memory.total - memory.available, memory.total)
+    return Machine(os.cpu_count() or 1, used, memory.used, memory.total)
 
 
 class CounterReader:

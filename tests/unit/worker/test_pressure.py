@@ -2,13 +2,12 @@
 
 import asyncio
 from pathlib import Path
-from types import SimpleNamespace
 
-import psutil
 import pytest
 
 from core.linux import pids
 from core.linux.filesystems import Space, Usage
+from core.linux.memory import Memory
 from core.model import Shortage, TaskState
 from tests.support.data.tasks import make_task
 from tests.unit.worker.test_agent import open_session, state
@@ -24,16 +23,16 @@ class Machine:
         self.now = 0.0
         self.usage = {kind: Usage(GB, GB) for kind in Shortage}
         monkeypatch.setattr(pressure, "space_of", self._space)
-        monkeypatch.setattr(psutil, "virtual_memory", self._memory)
+        monkeypatch.setattr(pressure, "read_memory", self._memory)
         monkeypatch.setattr(pressure, "pid_usage", lambda cgroup: self.usage[Shortage.PIDS])
         self.shortages = Pressure(lambda: [Path("/")], lambda: self.now).shortages
 
     def _space(self, path: Path) -> Space:
         return Space(self.usage[Shortage.DISK], self.usage[Shortage.INODES])
 
-    def _memory(self) -> SimpleNamespace:
+    def _memory(self) -> Memory:
         memory = self.usage[Shortage.MEMORY]
-        return SimpleNamespace(total=memory.used + memory.free, available=memory.free)
+        return Memory(total=memory.used + memory.free, available=memory.free)
 
 
 @pytest.mark.parametrize(

@@ -68,6 +68,8 @@ SCRATCH_FOLDERS = ("/tmp", "/var/tmp", "/run", "/var/run", "/var/cache", "/var/l
 """Images declare volumes here only to bypass the container's layers. Their content is no data to keep."""
 CACHE_NAMES = frozenset({".cache", ".vite", "__pycache__"})
 """Folders that programs create beside their code, and can create again."""
+SNAPSHOT_FILES = ("dump.rdb", "temp-*.rdb")
+"""What Redis and its forks write by default, also as a mere cache: a snapshot of their memory, up to an hour old."""
 
 
 def is_data_directory(path: str) -> bool:

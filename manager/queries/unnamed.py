@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from posixpath import normpath
 from typing import NamedTuple
 
-from core.model import MountType, Node, Task, TaskSpec, UnnamedVolume, VolumeCopy
+from core.model import MountType, Node, NodeState, Silence, Task, TaskSpec, UnnamedVolume, VolumeCopy
 from manager.queries.sidecars import tasks_beside
 from manager.state.store import View
 
@@ -14,6 +14,17 @@ class UnnamedData(NamedTuple):
     volume: UnnamedVolume
     copy: VolumeCopy | None = None
     """Set if no task uses the data."""
+
+    @property
+    def endured_silence(self) -> Silence:
+        """The longest silence of its node for which the slot waits. A cache has no files, or only snapshots."""
+        return Silence.LONG if self.volume.is_written and not self.volume.is_snapshot else Silence.SHORT
+
+    @property
+    def is_given_up(self) -> bool:
+        """Whether its node is down, and the slot does not wait any longer."""
+        status = self.node.status
+        return status.state is NodeState.DOWN and not Silence.NONE < status.silence <= self.endured_silence
 
 
 def unnamed_data_on(node: Node | None) -> Iterator[UnnamedData]:
@@ -48,13 +59,27 @@ def passes_to(volume: UnnamedVolume, spec: TaskSpec) -> bool:
 
 
 def data_for(view: View, task: Task) -> UnnamedData | None:
-    """Return the newest data that the task has or can get. If the task has a node, only that one counts."""
+    """Return the newest data that the task has or can get. Data that was given up with its node comes last."""
+    return max(_all_data_for(view, task), key=_rank, default=None)
+
+
+def _rank(data: UnnamedData) -> tuple[bool, float]:
+    return not data.is_given_up, data.copy.at if data.copy else float("inf")
+
+
+def _all_data_for(view: View, task: Task) -> Iterator[UnnamedData]:
+    """Yield the data that the task has or can get. If the task has a node, only that one counts."""
     found = unnamed_data_on(view.node(task.node_id)) if task.node_id else unnamed_data_of(view, task.service_id)
     own = (data for data in found if (data.volume.service_id, data.volume.slot) == (task.service_id, task.slot))
-    suitable = (data for data in own if passes_to(data.volume, task.spec))
-    return max(suitable, key=lambda data: data.copy.at if data.copy else float("inf"), default=None)
+    return (data for data in own if passes_to(data.volume, task.spec))
 
 
 def has_unnamed_data(view: View, task: Task) -> bool:
     """Return whether the task or one of its sidecars would leave such data behind on its node."""
     return any(data_for(view, member) for member in (task, *tasks_beside(view, task)))
+
+
+def silence_endured_for_data(view: View, task: Task) -> Silence:
+    """Return the longest silence of its node for which the task waits, because of its own or its sidecars' data."""
+    found = (data for member in (task, *tasks_beside(view, task)) for data in _all_data_for(view, member))
+    return max((data.endured_silence for data in found), default=Silence.SHORT)

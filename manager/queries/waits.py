@@ -15,7 +15,7 @@ from core.settings.routes import is_router
 from manager.queries.nodes import must_leave
 from manager.queries.sidecars import main_task_of
 from manager.queries.tasks import ended_by_itself, label_of, newest, was_placed
-from manager.queries.unnamed import has_unnamed_data
+from manager.queries.unnamed import silence_endured_for_data
 from manager.state.store import View
 
 
@@ -45,8 +45,9 @@ def runs_to_its_end(view: View, task: Task) -> bool:
 
 def silence_endured_by(view: View, task: Task) -> Silence:
     """Return the longest silence of its node for which the task waits."""
-    waits_long = is_irreplaceable(view, task) or has_unnamed_data(view, main_task_of(view, task))
-    return Silence.LONG if waits_long else Silence.SHORT
+    if is_irreplaceable(view, task):
+        return Silence.LONG
+    return silence_endured_for_data(view, main_task_of(view, task))
 
 
 def is_irreplaceable(view: View, task: Task) -> bool:

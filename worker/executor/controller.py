@@ -172,6 +172,8 @@ class ContainerController:
 
     def set_stop_reason(self, reason: str) -> None:
         self._task = dataclasses.replace(self._task, stop_reason=reason)
+        if self._shared.unnamed is not None:
+            self._shared.unnamed.update(self._task)
 
     def mark_proved(self) -> None:
         self._task = dataclasses.replace(self._task, is_unproved=False)

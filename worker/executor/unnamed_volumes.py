@@ -18,15 +18,16 @@ from pathlib import Path, PurePosixPath
 
 from core.clock import SECOND
 from core.files import replace_private_file
-from core.known_software import SCRATCH_FOLDERS, is_store
+from core.known_software import SCRATCH_FOLDERS, SNAPSHOT_FILES, is_data_directory, is_store
 from core.logs import logger
-from core.model import MountType, Task, TaskState, UnnamedVolume
+from core.model import Mount, MountType, Task, TaskState, UnnamedVolume
 from core.settings.service import settings_of
 from core.settings.stops import StopReason
 from core.settings.volumes import path_as_name
 from worker.executor.containers import Container, ContainerGone, Containers, UnnamedFolders
 from worker.executor.machine import is_final
 from worker.executor.pulls import ignore_error
+from worker.executor.sharing import normal_target
 from worker.task_errors import TaskError, TemporaryError
 from worker.volumes.disk import Disk
 from worker.volumes.interfaces import VolumeError
@@ -40,6 +41,7 @@ _PASSED_ON = ".passed-on"
 _SHORTEST_PAUSE, _LONGEST_PAUSE = 2.0, 60.0
 _PAUSE_FACTOR = 50
 """Within these limits (s), the pause after a search for written files is this multiple of its duration."""
+_NEVER_EXPIRING = (StopReason.SERVICE_STOPPED, StopReason.NODE_DOWN)
 _LARGEST_EMPTY_ARCHIVE = 1 << 20
 _ERRORS = (VolumeError, TaskError, OSError)
 
@@ -65,6 +67,11 @@ class UnnamedVolumes:
         if settings_of(task.spec).has_safe_defaults and task.job_iteration is None:
             self._tasks[task.id] = task
 
+    def update(self, task: Task) -> None:
+        """Take note of a registered task's stop reason."""
+        if task.id in self._tasks:
+            self._tasks[task.id] = task
+
     async def before_start(self, task: Task, container: Container) -> None:
         """Give the new container the data of the slot's last task, unless that task still runs."""
         folders = await self.folders_of(task, container)
@@ -76,6 +83,8 @@ class UnnamedVolumes:
             if not has_started:
                 continue
             if earlier is not None and not earlier.ended.done():
+                if other.stop_reason == StopReason.NODE_DOWN:  # a returning node gets the stop and the start together
+                    raise TemporaryError("waits for the stop of its predecessor, which has its unnamed volumes")
                 return
             await self.after_end(other, earlier)
         with _retried():
@@ -96,7 +105,7 @@ class UnnamedVolumes:
         """Set the task's written volumes aside. `container` is None if it does not exist.
 
         They expire only if the task `was_stopped` for a change. After a crash, a shutdown or `pyswarm stop`, the next
-        task may come much later.
+        task may come much later. After the loss of the node, no user has agreed to leave the data.
         """
         async with self._storage.lock(f"unnamed volumes of {task.id}"):
             with _retried():
@@ -121,16 +130,16 @@ class UnnamedVolumes:
             await asyncio.sleep(min(max(pause, _SHORTEST_PAUSE), _LONGEST_PAUSE))
 
     async def _report(self, task: Task, container: Container) -> bool:
-        """Report the volumes with data, and return whether all are written."""
-        are_written = True
+        """Report the volumes with data, and return whether their descriptions are final."""
+        are_final = True
         for target, folder in (await self.folders_of(task, container)).items():
             volume = await self._with_data(task, container, target, folder)
             if volume is None and _may_save_at_stop(task):
                 volume = _described(task, target)
             if volume is not None and volume != (await self._storage.on_disk(Disk.unnamed)).get(folder):
                 await self._storage.change(partial(Disk.note_unnamed, data=folder, volume=volume))
-            are_written &= volume is not None and volume.is_written
-        return are_written
+            are_final &= volume is not None and volume.is_written and not volume.is_snapshot
+        return are_final
 
     async def folders_of(self, task: Task, container: Container | None) -> Mapping[str, Path]:
         if task.id in self._tasks and task.id not in self._found and container is not None:
@@ -154,8 +163,9 @@ class UnnamedVolumes:
         since = found.created_at if has_image_files and not _was_passed_on(folder) else None
         if not await asyncio.to_thread(has_files, folder, since):
             return None
-        volume = _described(task, target)
-        return replace(volume, image_id=found.image_id, has_image_files=has_image_files, is_written=True)
+        is_snapshot = _is_store(task) and not await asyncio.to_thread(has_files, folder, since, SNAPSHOT_FILES)
+        volume = replace(_described(task, target), image_id=found.image_id, has_image_files=has_image_files)
+        return replace(volume, is_written=True, is_snapshot=is_snapshot)
 
     async def _copy_for(self, task: Task, container: Container, target: str) -> Copy | None:
         name = _name_of(_described(task, target))
@@ -212,7 +222,7 @@ def _set_aside(task: Task, folder: Path, volume: UnnamedVolume | None, was_stopp
         now = time.time_ns()
         at = task.status.timestamp if is_final(task.status.state) else now  # an earlier daemon has seen its end
         was_stopped |= task.status.state is TaskState.SHUTDOWN
-        expires_at = now + KEEP_TIME if was_stopped and task.stop_reason != StopReason.SERVICE_STOPPED else 0
+        expires_at = now + KEEP_TIME if was_stopped and task.stop_reason not in _NEVER_EXPIRING else 0
         copy = Copy(_name_of(volume), secrets.token_hex(6), at=at, expires_at=expires_at, unnamed=volume)
         disk.take_from(folder, copy)
     disk.note_unnamed(folder, None)
@@ -227,10 +237,19 @@ def _was_passed_on(folder: Path) -> bool:
 
 
 def _may_save_at_stop(task: Task) -> bool:
-    """Return whether the task is a database or queue that has no named volume for its data."""
-    container = task.spec.container
-    has_place = any(mount.type is MountType.VOLUME and mount.source for mount in container.mounts)
-    return not has_place and is_store(container.image, settings_of(task.spec).ready.ports or ())
+    """Return whether the task is a database or queue that has no other place for its data."""
+    return _is_store(task) and not any(map(_is_place_for_data, task.spec.container.mounts))
+
+
+def _is_store(task: Task) -> bool:
+    return is_store(task.spec.container.image, settings_of(task.spec).ready.ports or ())
+
+
+def _is_place_for_data(mount: Mount) -> bool:
+    """Return False for a bind mount outside of the known data directories, which may be the store's configuration."""
+    if mount.type is MountType.BIND:
+        return is_data_directory(normal_target(mount.target))
+    return mount.type is MountType.VOLUME and bool(mount.source)
 
 
 def _described(task: Task, target: str) -> UnnamedVolume:

@@ -1,6 +1,6 @@
 """Keeps a slot on the node that has the data of its unnamed volumes."""
 
-from core.model import Availability, Node, NodeState, Silence, Task
+from core.model import Availability, Node, NodeState, Task
 from core.versions import FORMER_AVAILABILITY
 from manager.queries.nodes import hostname_of
 from manager.queries.unnamed import data_for
@@ -12,11 +12,9 @@ from manager.storage.volumes.placement import WAITS
 def destination(view: View, task: Task) -> Destination:
     """Return the node with the task's data, or a wait for it. A drained or lost node is given up."""
     data = None if task.node_id else data_for(view, task)
-    if data is None:
+    if data is None or data.is_given_up:
         return Destination()
     node, target = data.node, data.volume.target
-    if node.status.state is NodeState.DOWN and node.status.silence is Silence.NONE:
-        return Destination()
     if node.spec.availability is Availability.DRAIN:
         is_temporary = FORMER_AVAILABILITY in node.spec.labels
         return Destination(reason=wait_for(node, target, "is being upgraded")) if is_temporary else Destination()

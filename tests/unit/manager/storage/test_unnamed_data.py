@@ -90,6 +90,50 @@ def test_slot_waits_five_minutes_for_the_node_with_its_data(has_ended):
     assert (task.status.state, task.node_id == first.node_id) == (TaskState.RUNNING, False)
 
 
+EMPTY, SNAPSHOT, WRITTEN = {}, {"is_written": True, "is_snapshot": True}, {"is_written": True}
+
+
+def report_volumes(site, task, *contents):
+    volumes = (UnnamedVolume(task.service_id, "web", 1, f"/data{n}", **fields) for n, fields in enumerate(contents))
+    site.change_node(task.node_id, volumes=NodeVolumes(unnamed=tuple(volumes)))
+
+
+def running_nodes(site):
+    return [task.node_id for task in map(site.task, site.wanted("web")) if task.status.state is TaskState.RUNNING]
+
+
+@pytest.mark.parametrize("has_ended", [False, True])
+@pytest.mark.parametrize(
+    ("contents", "waits"),
+    [([EMPTY], False), ([SNAPSHOT], False), ([WRITTEN], True), ([EMPTY, WRITTEN], True), ([WRITTEN, EMPTY], True)],
+)
+def test_store_waits_beyond_the_grace_period_only_for_more_than_snapshots(contents, waits, has_ended):
+    site, first = deployed(blog("redis:8"))
+    report_volumes(site, first, *contents)
+    site.stall(first.node_id)
+    if has_ended:
+        site.report(first.id, TaskState.FAILED, 1)
+    site.run(15)
+    assert set(running_nodes(site)) <= {first.node_id}
+    site.run(20)
+    assert (set(running_nodes(site)) <= {first.node_id}) == waits
+
+
+@pytest.mark.parametrize("content", [SNAPSHOT, WRITTEN])
+def test_replacement_stays_with_its_own_data_while_the_first_node_is_lost(content):
+    site, first = deployed(blog("redis:8"))
+    report_volumes(site, first, content)
+    site.stall(first.node_id)
+    site.run(320)
+    (second,) = map(site.task, site.wanted("web"))
+    report_volumes(site, second, content)
+    set_aside(site, second)
+    for _ in range(7):  # the scheduler avoids a node after five failures
+        site.report(site.wanted("web")[0], TaskState.FAILED, 1)
+        site.run(10)
+        assert running_nodes(site) == [second.node_id]
+
+
 @pytest.mark.parametrize(
     ("has_image_files", "options", "method"),
     [(False, NO_ORDER, Method.STOP_FIRST), (False, {}, Method.SWITCH), (True, NO_ORDER, Method.SWITCH)],

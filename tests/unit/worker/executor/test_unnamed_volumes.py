@@ -11,11 +11,12 @@ from pathlib import Path
 import pytest
 
 from core.clock import SECOND, WallClock
-from core.model import ContainerSpec, Task, TaskSpec
+from core.model import ContainerSpec, Mount, MountType, Task, TaskSpec
 from core.settings.ready import START_PERIOD
 from core.settings.stops import StopReason
 from worker.executor.containers import Container, UnnamedFolders
 from worker.executor.unnamed_volumes import KEEP_TIME, UnnamedVolumes
+from worker.task_errors import TemporaryError
 from worker.volumes.disk import Disk
 from worker.volumes.engine import VolumesFolder
 from worker.volumes.rules import is_obsolete
@@ -52,8 +53,8 @@ class Node:
     def data(self, item: Task | Container) -> Path:
         return self._root / item.id / "_data"
 
-    async def start(self, image: str, service_id: str = "s") -> Task:
-        spec = TaskSpec(ContainerSpec(image), service_labels={START_PERIOD: "5m"})
+    async def start(self, image: str, service_id: str = "s", mounts: tuple[Mount, ...] = ()) -> Task:
+        spec = TaskSpec(ContainerSpec(image, mounts=mounts), service_labels={START_PERIOD: "5m"})
         task = Task(f"t{len(self._images)}", service_id=service_id, service_name="web", slot=1, spec=spec)
         container = self._containers[task.id] = Container(task.id)
         self._images[task.id] = image
@@ -135,7 +136,57 @@ async def test_next_daemon_knows_the_written_volume_at_once(node):
     assert (volume.target, volume.is_written) == ("/data", True)
 
 
-async def test_data_of_a_stopped_service_does_not_expire(node):
-    await node.end(replace(await node.start_and_write("db:1"), stop_reason=StopReason.SERVICE_STOPPED))
+@pytest.mark.parametrize(
+    ("image", "names", "is_snapshot"),
+    [
+        ("redis:8", ["dump.rdb", "temp-17.rdb"], True),
+        ("redis:8", ["dump.rdb", "appendonlydir/appendonly.aof.1.incr.aof"], False),
+        ("redis:8", ["orders.rdb"], False),
+        ("blog:1", ["dump.rdb"], False),
+    ],
+)
+async def test_default_files_of_redis_are_snapshots_and_pass_on(node, image, names, is_snapshot):
+    first = await node.start_and_write(image, names[-1])
+    (node.data(first) / names[0]).write_text("data")
+    await node.end(first)
+    (copy,) = await node.storage.on_disk(Disk.copies)
+    assert copy.unnamed.is_snapshot == is_snapshot
+    assert (node.data(await node.start(image)) / names[0]).exists()
+
+
+async def test_snapshot_is_watched_for_other_files(node, monkeypatch):
+    async def next_report() -> list[bool]:
+        await changes.get()
+        return [volume.is_snapshot for volume in (await node.storage.on_disk(Disk.unnamed)).values()]
+
+    changes = asyncio.Queue()
+    monkeypatch.setattr("worker.executor.unnamed_volumes._LONGEST_PAUSE", 0.01)
+    task = await node.start_and_write("redis:8", "dump.rdb")
+    node.storage.on_change = lambda: changes.put_nowait(None)
+    with node.unnamed.watched(task, await node.find(task.id)):
+        assert await next_report() == [True]
+        (node.data(task) / "appendonly.aof").touch()
+        assert await next_report() == [False]
+
+
+@pytest.mark.parametrize(("target", "is_reported"), [("/data/db/", False), ("/etc/mongod.conf", True)])
+async def test_empty_volume_of_a_database_does_not_count_if_its_data_is_in_a_bind_mount(node, target, is_reported):
+    task = await node.start("mongo:8", mounts=(Mount(MountType.BIND, "/srv/db", target),))
+    await node.unnamed._report(task, await node.find(task.id))
+    assert bool(await node.storage.on_disk(Disk.unnamed)) == is_reported
+
+
+async def test_replacement_on_a_returned_node_waits_for_the_data(node):
+    first = await node.start_and_write("db:1")
+    node.unnamed.update(replace(first, stop_reason=StopReason.NODE_DOWN))
+    with pytest.raises(TemporaryError, match="waits for the stop"):
+        await node.start("db:1")
+    await node.end(first)
+    assert node.has_upload(await node.start("db:1"))
+
+
+@pytest.mark.parametrize("reason", [StopReason.SERVICE_STOPPED, StopReason.NODE_DOWN])
+async def test_data_of_a_stopped_service_or_a_lost_node_does_not_expire(node, reason):
+    await node.end(replace(await node.start_and_write("db:1"), stop_reason=reason))
     (copy,) = await node.storage.on_disk(Disk.copies)
     assert not is_obsolete(copy, None, 0, copy.at + 2 * KEEP_TIME)

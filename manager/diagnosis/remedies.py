@@ -114,7 +114,8 @@ _EXIT_CODES = {
 _CORRECT_THE_COMMAND = "correct the service's command or entrypoint: it must be an executable file in the image"
 _REMEDIES: dict[str, str | Remedy] = {
     _POWER_LOSS: "the service needs no change; to see why {host} stopped, run `journalctl --boot=-1 --pager-end` there",
-    _REMOVED: "the service needs no change; on {host}, do not remove pyswarm's containers and networks with `docker`",
+    _REMOVED: "the service needs no change; to see what {host} has removed, run `docker events --since 1h --until 0s "
+    "--filter event=destroy` there",
     "this node cannot set up network": _SOLVE,
     "tasks on this node cannot use networks": _SOLVE,
     _MISSING_IMAGE: Remedy(

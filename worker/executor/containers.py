@@ -18,7 +18,11 @@ TIMED_OUT = "Health check exceeded timeout"
 """The beginning of the output that a backend records for a check that it has stopped."""
 
 
-class ContainerGone(TaskError):
+class Removed(TaskError):
+    """Another program has removed the container, or something that it needs, as `docker system prune` does."""
+
+
+class ContainerGone(Removed):
     def __init__(self) -> None:
         super().__init__("the container was removed, but not by pyswarm")
 
@@ -190,7 +194,7 @@ class Containers(Protocol):
     async def create(self, new: NewContainer) -> None:
         """Create the container and its missing volumes, unless it exists.
 
-        Raises NoImage without pulling, and TaskError for an option that would have no effect.
+        Raises NoImage without pulling, Removed, and TaskError for an option that would have no effect.
         """
         ...
 
@@ -198,7 +202,7 @@ class Containers(Protocol):
         """Start the container unless it is `started`, and set `started`. Do not wait for a health check.
 
         The templates of `task` are not expanded. After a restart of the daemon, `attachments` are empty for a container
-        that has been started. Raises StartError and ContainerGone.
+        that has been started. Raises StartError and Removed.
         """
         ...
 

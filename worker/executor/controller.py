@@ -15,7 +15,7 @@ from core.docker.images import engine_name
 from core.faults import keep_running
 from core.linux.kernel_log import was_killed_within_limit
 from core.logs import logger
-from core.model import ContainerStatus, Hook, LogLine, LogOptions, Readiness, RunOptions, Task
+from core.model import ContainerStatus, Hook, LogLine, LogOptions, Readiness, RunOptions, Task, TaskState
 from core.settings import kills
 from core.settings.defaults import grace_period
 from core.settings.one_offs import is_one_off
@@ -33,6 +33,7 @@ from worker.executor.containers import (
     MainContainer,
     NewContainer,
     NoImage,
+    Removed,
     StartError,
 )
 from worker.executor.files import TaskFiles
@@ -104,6 +105,9 @@ class ContainerController:
         self._killed_after = 0
         self._was_interrupted = False
         self._was_stopped = False
+        self._may_recreate = task.status.state < TaskState.STARTING and not is_one_off(task)
+        """Whether no container of the task can have run, and no client has attached to one."""
+        self._must_recreate = False
         self.on_readiness: Callable[[Readiness], None] = lambda readiness: None
         self.on_health: Callable[[str], None] = lambda error: None
         self.on_write: Callable[[bool], None] = lambda is_converting: None
@@ -118,8 +122,12 @@ class ContainerController:
         return self._observed
 
     async def prepare(self) -> None:
-        if await self._find() is None:
-            await self._prepare()
+        try:
+            if await self._find() is None:
+                await self._prepare()
+        except Removed:
+            if not self._may_recreate:  # else `start` creates the container
+                raise
         if self._task.spec.container.mounts:
             await self._run_change(self._compare_image_files)
         if is_one_off(self._task) and (container := await self._find()):  # its client attaches before the start
@@ -144,11 +152,10 @@ class ContainerController:
 
     async def start(self) -> None:
         container = await self._find()
-        started = container is not None and container.started
-        if not started:
-            self._attachments = await self._shared.networks.attachments(self._task)
-        async with nullcontext() if started else self._files():
-            await (self._run_change(self._start) if started else self._start_on_volumes())
+        if container is not None and container.started:
+            await self._run_change(self._start)
+        else:
+            await self._start_prepared(container)
         container = await self._running()
         if is_router(self._task):
             await self._wait_for_routes(container)
@@ -159,6 +166,28 @@ class ContainerController:
                 await self._until_serving(container)
         await self._find_hidden_files()
         await self._check(container)
+
+    async def _start_prepared(self, container: Container | None) -> None:
+        """Start the container. Create it again if it was removed, since a prune takes all that have not started."""
+        if self._may_recreate and (container is None or self._must_recreate):
+            await self._recreate()
+        self._attachments = await self._shared.networks.attachments(self._task)
+        try:
+            async with self._files():
+                await self._start_on_volumes()
+        except Removed as error:
+            if not self._may_recreate:
+                raise
+            self._must_recreate = True
+            raise TemporaryError(f"{error}; creating it again") from error
+
+    async def _recreate(self) -> None:
+        log.info("creating a container again, after a removal before its start", task=self._task.id)
+        await self._remove_container()
+        if self._shared.unnamed is not None:
+            self._shared.unnamed.register(self._task)
+        self._must_recreate = False
+        await self.prepare()
 
     async def _until_serving(self, container: Container) -> None:
         if self._options.post_start:
@@ -224,11 +253,7 @@ class ContainerController:
         await self._remove_files()
 
     async def remove(self) -> None:
-        await self._wait_for_change()
-        await self._keep_unnamed_data()
-        if await self._find() is not None:
-            async with self._shared.slots:
-                await self._containers.remove(self._task.id)
+        await self._remove_container()
         if self._shared.hooks is not None and (self._options.post_start or self._options.pre_stop):
             self._shared.hooks.forget(self._task.id)
         await self._remove_files()
@@ -244,6 +269,13 @@ class ContainerController:
             ids = (self._task.service_id, self._shared.node_id, self._task.id)
             async for batch in entries:
                 yield [LogLine._make(ids + entry) for entry in batch]
+
+    async def _remove_container(self) -> None:
+        await self._wait_for_change()
+        await self._keep_unnamed_data()
+        if await self._find() is not None:
+            async with self._shared.slots:
+                await self._containers.remove(self._task.id)
 
     async def _pull(self) -> None:
         spec = self._task.spec.container
@@ -453,8 +485,8 @@ class ContainerController:
             await asyncio.wait([self._change])
 
     async def _create_on_volumes(self) -> None:
-        await self._shared.volume_guard.before_create(self._task)
         task = await self._templates.task()
+        await self._shared.volume_guard.before_create(task)
         if project := self._project():
             mounts_subpaths = await self._containers.mounts_subpaths()
             task = await project.before_create(task, await self._containers.root(), mounts_subpaths)
@@ -463,7 +495,7 @@ class ContainerController:
     async def _start_on_volumes(self) -> None:
         if self._other_writers is not None:
             await self._other_writers.wait()
-        release = await self._shared.volume_guard.before_start(self._task)
+        release = await self._shared.volume_guard.before_start(await self._templates.task())
         try:
             if self._other_writers is not None:
                 await self._other_writers.check(await self._templates.task())
@@ -496,7 +528,7 @@ class ContainerController:
             return None
         container = await self._containers.find(self._task.main.id)
         if container is None:
-            raise TaskError("its main task has no container")
+            raise Removed("its main task has no container")
         return MainContainer(container, self._shared.files.mount_point(self._task.main.id))
 
     async def _start(self) -> None:
@@ -507,8 +539,13 @@ class ContainerController:
             await self._shared.image_files.add(await self._templates.task(), container)
             if self._shared.unnamed is not None:
                 await self._shared.unnamed.before_start(self._task, container)
+        could_recreate = self._may_recreate
+        self._may_recreate = False  # after a lost response, the container may have run
         try:
             running = await self._containers.start(container, self._task, self._attachments)
+        except Removed:
+            self._may_recreate = could_recreate and not container.started
+            raise
         except StartError as error:
             if error.exit_code is not None:
                 self._record_exit(container, error.exit_code)

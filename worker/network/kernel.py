@@ -208,10 +208,11 @@ class Kernel:
             self._encryption.forget()
         # The engine removes virtual IPv6 addresses at each of its starts, which needs no warning.
         is_unexpected = not all(line.startswith("address replace") for line in damage)
-        if (
-            bridges.repair({key: self._networks[key] for key in self._bridges if key in self._networks})
-            or is_unexpected
-        ):
+        was_damaged = bridges.repair({key: self._networks[key] for key in self._bridges if key in self._networks})
+        # Nor does a bridge that the node has created again, as after `docker network prune`.
+        indexes = link_indexes()
+        has_new_bridge = any(indexes.get(bridge_name(key)) != number for key, number in self._bridges.items())
+        if (was_damaged or is_unexpected) and not has_new_bridge:
             self._restored.add(Part.LINKS)
         if damage:
             with self._fast_path_lock:

@@ -7,6 +7,7 @@ import pytest
 
 from core.model import DNSConfig, PortConfig, PublishMode, TaskState
 from tests.support.servers.engine_node import SLEEP, engine, make_task, node_on
+from tests.support.waiting import eventually
 from worker.network import Attachment, NoNetworks
 
 __all__ = ["engine"]
@@ -76,15 +77,17 @@ async def test_status_has_an_address_and_the_ports_in_host_mode(node):
 
 
 @pytest.mark.parametrize("attachment", [FIRST, SECOND], ids=["first", "second"])
-async def test_task_fails_with_an_error_that_names_the_removed_network(networks, node, attachment):
+async def test_task_waits_for_a_removed_network(networks, node, attachment):
     task = dataclasses.replace(make_task(*SLEEP), desired_state=TaskState.READY)
     node.worker.update([task], [])
     await node.until(task, TaskState.READY)
     networks.remove(attachment)
     node.want(task, TaskState.RUNNING)
+    reason = f"the engine's network {attachment.network} was removed"
+    await eventually("the task names the network", lambda: reason in node.worker.tasks[task.id].status.err)
+    networks.create(attachment)
     status = await node.until(task, TaskState.RUNNING)
-    expected = f"starting container failed: the engine's network {attachment.network} was removed, but not by pyswarm"
-    assert (status.state, status.err) == (TaskState.FAILED, expected)
+    assert (status.state, status.err) == (TaskState.RUNNING, "")
 
 
 async def test_container_starts_if_its_network_was_created_again(networks, node):

@@ -20,6 +20,7 @@ from worker.executor.containers import (
     LogEntry,
     NewContainer,
     NoImage,
+    Removed,
     Running,
     StartError,
     UnnamedFolders,
@@ -53,6 +54,7 @@ _KILLED = 137
 """The exit code after SIGKILL."""
 _NO_IMAGE = ("no such image", "does not match the specified platform", "does not provide the specified platform")
 """Parts of the engine's errors if it lacks the image, or has it only for another platform."""
+_NO_CONTAINER = ("no such container", "marked for removal")
 
 log = logger("worker.docker")
 
@@ -92,6 +94,7 @@ class DockerContainers(ContainerTable):
                 return
             if any(part in str(error).lower() for part in _NO_IMAGE):
                 raise NoImage(str(error)) from error
+            _raise_if_network_is_gone(error, new.attachments)
             raise
         tolerated = [text for text in warnings if is_about_tuning(text, options)]
         if tolerated:
@@ -107,7 +110,7 @@ class DockerContainers(ContainerTable):
                 await self._start_created(container, attachments)
             details = await self._engine.inspect(container.id)
         except TaskError as error:
-            if "no such container" in str(error).lower():
+            if any(part in str(error).lower() for part in _NO_CONTAINER):
                 raise ContainerGone from error
             raise
         pid, settings = details["State"]["Pid"], details["NetworkSettings"]
@@ -230,8 +233,9 @@ class DockerContainers(ContainerTable):
             await self._connect_networks(container, attachments)
             await self._engine.start(container.id)
         except EngineError as error:
+            _raise_if_network_is_gone(error, attachments)
             state = await self._state(container)
-            raise StartError(_explained(error, attachments), state.get("ExitCode")) from error
+            raise StartError(str(error), state.get("ExitCode")) from error
         container.started = True
 
     async def _connect_networks(self, container: Container, attachments: Sequence[Attachment]) -> None:
@@ -265,8 +269,7 @@ class DockerContainers(ContainerTable):
             return {}
 
 
-def _explained(error: EngineError, attachments: Sequence[Attachment]) -> str:
+def _raise_if_network_is_gone(error: EngineError, attachments: Sequence[Attachment]) -> None:
     for attachment in attachments:
         if f"network {attachment.network} not found" in str(error):
-            return f"the engine's network {attachment.network} was removed, but not by pyswarm"
-    return str(error)
+            raise Removed(f"the engine's network {attachment.network} was removed, but not by pyswarm") from error

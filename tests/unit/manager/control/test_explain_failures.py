@@ -115,7 +115,8 @@ def failures(explanation: Explanation) -> dict[str, str]:
         (
             "starting container failed: the engine's network pyswarm-1 was removed, but not by pyswarm",
             TaskState.FAILED,
-            "the service needs no change; on vm, do not remove pyswarm's containers and networks with `docker`",
+            "the service needs no change; to see what vm has removed, run `docker events --since 1h --until 0s "
+            "--filter event=destroy` there",
         ),
         (
             "task: non-zero exit (255): its host lost power or was restarted",

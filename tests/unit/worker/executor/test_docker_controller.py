@@ -10,15 +10,15 @@ import pytest
 from core.ids import new_id
 from core.model import ContainerStatus, Task, TaskState, TaskStatus
 from worker.engine.calls import EngineError
-from worker.executor.containers import Container, StartError
+from worker.executor.containers import Container, ContainerGone, StartError
 from worker.executor.controller import ContainerController, Shared
 from worker.executor.docker.containers import DockerContainers
 from worker.executor.files import TaskFiles
 from worker.executor.image_files import ImageFiles
 from worker.executor.machine import next_step, succeeded
 from worker.executor.secrets_and_configs import SecretsAndConfigs
-from worker.network import NoNetworks
-from worker.task_errors import ExitError
+from worker.network import Attachment, NoNetworks
+from worker.task_errors import ExitError, TemporaryError
 
 LOOP = asyncio.SelectorEventLoop
 
@@ -43,6 +43,34 @@ def controller_of(container: Container, files: TaskFiles, **calls: AsyncMock) ->
         node_id="n",
     )
     return ContainerController(shared, Task(id=new_id()))
+
+
+class Pruning:
+    """An engine that records its starts. The next ones raise `start_errors`."""
+
+    def __init__(self, files: TaskFiles, state: TaskState = TaskState.ASSIGNED) -> None:
+        self.starts: list[str] = []
+        self.start_errors: list[Exception] = []
+        details = {"State": {"Pid": 0}, "NetworkSettings": {"Networks": {}, "Ports": {}}}
+        engine = AsyncMock(start=self._start)
+        engine.api_version.return_value = (1, 46)
+        engine.create.side_effect = [(f"c{number}", []) for number in (1, 2, 3)]
+        engine.inspect.return_value = details
+        self.containers = DockerContainers(engine, "c", "n")
+        self.containers._connected.set()
+        networks = Mock(attachments=AsyncMock(return_value=(Attachment("back", ("10.0.0.5",), "", "10.0.0.1"),)))
+        backend = Mock(containers=self.containers)
+        shared = Shared(backend, Mock(), files, networks, asyncio.Semaphore(1), "n", ImageFiles(Mock(), Mock()))
+        self.task = Task(id=new_id(), status=TaskStatus(state=state))
+        self.controller = ContainerController(shared, self.task)
+
+    def prune(self) -> None:
+        self.containers.forget(self.task.id)
+
+    async def _start(self, container_id: str) -> None:
+        if self.start_errors:
+            raise self.start_errors.pop()
+        self.starts.append(container_id)
 
 
 def refusing(status: int, message: str) -> AsyncMock:
@@ -114,3 +142,41 @@ async def test_may_run_is_true_until_the_container_has_stopped(files: TaskFiles)
     await controller_of(container, files, stop=stop).shutdown()
     assert may_run == [True]
     assert not container.may_run
+
+
+async def test_container_that_was_pruned_before_its_start_is_created_again(files: TaskFiles) -> None:
+    node = Pruning(files)
+    await node.controller.prepare()
+    node.prune()
+    await node.controller.start()
+    assert node.starts == ["c2"]
+
+
+@pytest.mark.parametrize(
+    "message",
+    ["No such container: c1", "container is marked for removal and cannot be started", "network back not found"],
+)
+async def test_prune_during_the_start_is_temporary(files: TaskFiles, message: str) -> None:
+    node = Pruning(files)
+    await node.controller.prepare()
+    node.start_errors.append(EngineError(404, message))
+    with pytest.raises(TemporaryError, match="creating it again"):
+        await node.controller.start()
+    await node.controller.start()
+    assert node.starts == ["c2"]
+
+
+async def test_container_is_not_created_again_after_a_start_without_a_response(files: TaskFiles) -> None:
+    node = Pruning(files)
+    await node.controller.prepare()
+    node.start_errors.append(TemporaryError("the engine does not answer"))
+    with pytest.raises(TemporaryError):
+        await node.controller.start()
+    node.prune()
+    with pytest.raises(ContainerGone):
+        await node.controller.start()
+
+
+async def test_container_that_an_earlier_daemon_may_have_started_is_not_created_again(files: TaskFiles) -> None:
+    with pytest.raises(ContainerGone):
+        await Pruning(files, TaskState.STARTING).controller.start()

@@ -4,20 +4,26 @@ import asyncio
 import os
 import stat
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from concurrent.futures import Future
 from contextlib import ExitStack, suppress
 from dataclasses import replace
+from functools import partial
 from hashlib import sha256
 from pathlib import Path
+from typing import TypeVar
 
 from core.linux.filesystems import is_on_network
-from core.model import MountType, NodeVolumes, PathKind, PathOrder, PathState, Task
+from core.model import MountType, NodeVolumes, PathKind, PathOrder, PathState, Task, VolumeOptions
 from core.model.paths import is_lost, is_same
-from core.settings.paths import PLACEHOLDERS, holds_data, is_everywhere
+from core.settings.paths import PLACEHOLDERS, bound_path, is_data
 from core.settings.socket_mounts import normal_path
+from core.settings.volumes import is_name
 from worker.executor import VolumeGuard
 from worker.task_errors import TaskError, TemporaryError
+from worker.volumes.engine import VolumeEngine
+from worker.volumes.interfaces import VolumeError
+from worker.volumes.mount_points import MountPoints
 
 INTERVAL = 3.0
 """Seconds between two checks."""
@@ -27,11 +33,14 @@ START_TIMEOUT = 30.0
 """Replaces TIMEOUT before the start of a task, which fails with the check."""
 _INT63 = 2**63 - 1
 
+T = TypeVar("T")
+
 
 class PathWatch:
     """Adds the states of paths to the node's report about volumes."""
 
-    def __init__(self) -> None:
+    def __init__(self, mount_points: MountPoints) -> None:
+        self._mount_points = mount_points
         self._orders: tuple[PathOrder, ...] = ()
         self._send: Callable[[NodeVolumes], None] | None = None
         self._volumes: NodeVolumes | None = None
@@ -53,7 +62,7 @@ class PathWatch:
         return next((order for order in self._orders if order.path == path), None)
 
     async def check_now(self, order: PathOrder) -> PathState:
-        check = _in_thread(replace(order, creates=False))
+        check = _in_thread(partial(self._state_of, replace(order, creates=False)))
         await asyncio.wait([check], timeout=START_TIMEOUT)
         return self._result(order, check)
 
@@ -69,11 +78,16 @@ class PathWatch:
 
     async def _check(self, orders: tuple[PathOrder, ...]) -> None:
         blocked = {order: check for order, check in self._checks.items() if not check.done()}
-        new = {order: _in_thread(order) for order in orders if order not in blocked}
+        new = {order: _in_thread(partial(self._state_of, order)) for order in orders if order not in blocked}
         self._checks = blocked | new
         if new:
             await asyncio.wait(new.values(), timeout=TIMEOUT)
         self._states = {order.path_id: self._result(order, self._checks[order]) for order in orders}
+
+    def _state_of(self, order: PathOrder) -> PathState:
+        """Return the state of the path, which is unknown while its disk is not mounted. This call may block."""
+        problem = self._mount_points.check(order.path)
+        return _failed(order, problem) if problem else check_path(order)
 
     def _result(self, order: PathOrder, check: "asyncio.Future[PathState]") -> PathState:
         state = check.result() if check.done() else _failed(order, f"gets no response from {order.path}")
@@ -107,9 +121,7 @@ class PathGuard:
             return locks.pop_all().close
 
     async def _check(self, task: Task) -> None:
-        binds = (mount for mount in task.spec.container.mounts if mount.type is MountType.BIND and not mount.files)
-        sources = (normal_path(mount.source) for mount in binds)
-        for path in (path for path in sources if holds_data(path) and not is_everywhere(path)):
+        for path in filter(is_data, _bind_sources(task)):
             order = self._watch.order_for(path)
             if order is not None and order.data is not None:
                 state = await self._watch.check_now(order)
@@ -122,6 +134,55 @@ class PathGuard:
                     raise TemporaryError(f"waiting for a manager, which knows whether {path} must have data")
 
 
+class MountGuard:
+    """Implements `worker.executor.VolumeGuard`: lets a task wait for the disks of its paths, before `inner` checks it.
+
+    It needs no manager and no labels, and also covers volumes with `o: bind`.
+    """
+
+    def __init__(self, inner: VolumeGuard, mount_points: MountPoints, engine: VolumeEngine) -> None:
+        self._inner = inner
+        self._mount_points = mount_points
+        self._engine = engine
+
+    async def before_create(self, task: Task) -> None:
+        await self._check(task)  # the executor may create a missing folder, or fill a volume from the image
+        await self._inner.before_create(task)
+
+    async def before_start(self, task: Task) -> Callable[[], None]:
+        await self._check(task)
+        return await self._inner.before_start(task)
+
+    async def remember(self, tasks: Iterable[Task]) -> None:
+        """Record the mount points of tasks that an earlier daemon has started."""
+        for task in tasks:
+            with suppress(TemporaryError):
+                await self._check(task)
+
+    async def _check(self, task: Task) -> None:
+        for path in (*_bind_sources(task), *await self._bound_paths(task)):
+            check = _in_thread(partial(self._mount_points.check, path))
+            await asyncio.wait([check], timeout=START_TIMEOUT)
+            if check.done() and (problem := check.result()):  # only a filesystem that is mounted can block the check
+                raise TemporaryError(f"this node {problem}")
+
+    async def _bound_paths(self, task: Task) -> list[str]:
+        """Return the paths behind the task's volumes. A volume that exists keeps the options of its creation."""
+        paths = []
+        for mount in (mount for mount in task.spec.container.mounts if mount.type is MountType.VOLUME):
+            try:
+                volume = await self._engine.volume(mount.source) if is_name(mount.source) else None
+            except VolumeError as error:
+                raise TemporaryError(str(error)) from error
+            paths.append(volume.bound_path if volume else bound_path((mount.volume or VolumeOptions()).driver_options))
+        return [path for path in paths if path]
+
+
+def _bind_sources(task: Task) -> list[str]:
+    binds = (mount for mount in task.spec.container.mounts if mount.type is MountType.BIND and not mount.files)
+    return [normal_path(mount.source) for mount in binds]
+
+
 def _lacks_data(task: Task, data: PathState, found: PathState, is_home: bool) -> bool:
     """Apart from the home, a global service and a node with its own content may be meant to use another folder."""
     if is_home:
@@ -130,11 +191,11 @@ def _lacks_data(task: Task, data: PathState, found: PathState, is_home: bool) ->
     return bool(task.slot) and is_emptier and not is_same(data, found)
 
 
-def _in_thread(order: PathOrder) -> "asyncio.Future[PathState]":
+def _in_thread(check: Callable[[], T]) -> "asyncio.Future[T]":
     """Start a check in a thread of its own, so that a blocked check delays neither others nor the daemon's end."""
-    future: Future[PathState] = Future()
+    future: Future[T] = Future()
     future.set_running_or_notify_cancel()
-    threading.Thread(target=lambda: future.set_result(check_path(order)), daemon=True).start()
+    threading.Thread(target=lambda: future.set_result(check()), daemon=True).start()
     return asyncio.wrap_future(future)
 
 

@@ -54,13 +54,34 @@ def is_on_network(path: Path) -> bool:
     return _filesystem_type(path) in _NETWORK_TYPES
 
 
+def mount_point_of(path: Path) -> Path:
+    """Return the mount point of the nearest folder that exists at or above the path. This call may block.
+
+    The path must be absolute, and have no symbolic links. Unlike `os.path.ismount`, this also finds bind mounts.
+    """
+    point, own_id = Path("/"), ""
+    for folder in (path, *path.parents):
+        try:
+            mount_id = _mount_id(folder, os.O_DIRECTORY)  # this flag triggers an automount
+        except OSError:
+            continue
+        if own_id and mount_id != own_id:
+            break
+        point, own_id = folder, mount_id
+    return point
+
+
 def _filesystem_type(path: Path) -> str:
-    descriptor = os.open(path, os.O_PATH)
+    return filesystem_type(Path("/proc/self/mountinfo").read_text(errors="replace"), _mount_id(path))
+
+
+def _mount_id(path: Path, flags: int = 0) -> str:
+    descriptor = os.open(path, os.O_PATH | flags)
     try:
         info = Path(f"/proc/self/fdinfo/{descriptor}").read_text().split()
     finally:
         os.close(descriptor)
-    return filesystem_type(Path("/proc/self/mountinfo").read_text(errors="replace"), info[info.index("mnt_id:") + 1])
+    return info[info.index("mnt_id:") + 1]
 
 
 def filesystem_type(mountinfo: str, mount_id: str) -> str:

@@ -63,6 +63,12 @@ def check_labels(labels: Mapping[str, str], targets: Collection[str]) -> None:
         )
 
 
+def bound_path(driver_options: Mapping[str, str]) -> str:
+    """Return the path on the node that a volume with `o: bind` mounts; empty for other volumes."""
+    is_bind = not {"bind", "rbind"}.isdisjoint(_items(driver_options.get("o", "")))
+    return driver_options.get("device", "") if is_bind else ""
+
+
 def is_everywhere(path: str) -> bool:
     """Return whether every node has its own version of the path, so that no check is necessary."""
     return normal_path(path) in _EVERYWHERE or _is_below(path, _EVERYWHERE_BELOW)

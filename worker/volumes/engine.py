@@ -29,6 +29,8 @@ class EngineVolume(NamedTuple):
     """The result of `core.settings.volumes.options_digest`."""
     is_local: bool = True
     """Whether the volume has a folder in the `VolumesFolder`. Volumes of plugins have none."""
+    bound_path: str = ""
+    """The result of `core.settings.paths.bound_path`."""
 
 
 class VolumeContainer(NamedTuple):

@@ -10,7 +10,7 @@ from core.words import shortened
 from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind
 from manager.queries.nodes import hostname_of, is_usable
 from manager.queries.paths import Use, admits, admits_all, checks_paths, is_checked, state_on, users_of, uses_of
-from manager.queries.tasks import example_task
+from manager.queries.tasks import example_task, suits_group
 from manager.state.store import View
 
 _LONGEST_LIST = 120
@@ -51,6 +51,16 @@ def problem_of(view: View, path: HostPath) -> PathAccess | None:
             lacking = (item for item in uses_of(view, use.service) if not any(admits(item, node) for node in usable))
             if next(lacking, use).name == use.name:
                 return access
+    return None
+
+
+def _problem_of_global(view: View, path: HostPath) -> PathAccess | None:
+    """Return the error of a node that a global service skips because it cannot check the path."""
+    services = [use.service for use in users_of(view, path.spec.name) if use.is_global]
+    for node in filter(is_usable, view.nodes()) if services else ():
+        state = state_on(node, path)
+        if state is not None and state.error and any(suits_group(view, node, service) for service in services):
+            return PathAccess(frozenset(), f"{hostname_of(node)} {state.error}")
     return None
 
 
@@ -140,15 +150,16 @@ def _on_missing(view: View, use: Use, path: HostPath) -> str:
     states = [(node, state_on(node, path)) for node in view.nodes()]
     unknown = [node for node, state in states if state is None or state.kind is PathKind.UNKNOWN]
     may_start_empty = use.options.creates and may_be_created(use.name)
+    errors = (f"{hostname_of(node)} {state.error}" for node, state in states if state and state.error)
     if unknown and (may_start_empty or any(state and state.exists for _, state in states)):
-        errors = (f"{hostname_of(node)} {state.error}" for node, state in states if state and state.error)
         cause = "does not report" if checks_paths(unknown[0]) else "needs a newer pyswarm to report"
         why = next(errors, f"{hostname_of(unknown[0])} {cause} whether it has {use.name}")
         return (
             f"{why}, so the data may be there. Start, update or remove that node. To start with an empty folder, run "
             f"`{_adopt(path, 'NODE')} --create`"
         )
-    return f"no node has {use.name}: create it on the nodes that should run the service, or remove the mount"
+    missing = f"no node has {use.name}: create it on the nodes that should run the service, or remove the mount"
+    return next(errors, missing)
 
 
 def _obstacle(node: Node | None) -> str:
@@ -173,9 +184,9 @@ def _listed(names: Iterable[str]) -> str:
 
 
 def of_paths(view: View) -> Iterator[Finding]:
-    """Yield a finding for each path that no node can give to a service."""
+    """Yield a finding for each path that no node can give to a service, or that keeps a global service off a node."""
     for path in view.all(HostPath):
-        if (access := problem_of(view, path)) is not None:
+        if (access := problem_of(view, path) or _problem_of_global(view, path)) is not None:
             yield Finding(
                 Code.PATH,
                 Severity.PROGRESS if access.is_pending else Severity.WARNING,

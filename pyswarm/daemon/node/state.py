@@ -10,6 +10,7 @@ audit/           a manager's audit trail
 usage.db         a manager's copy of the last day's usage
 worker.db        the tasks assigned to this node
 mounts/          the tasks' secrets and configs, in memory file systems
+mount-points/    the mount points of the disks on which tasks have had their paths
 files/           the tasks' files of projects, unpacked
 subpaths/        parts of volumes, mounted for tasks
 blobs/           the blobs of the cluster's images
@@ -65,6 +66,7 @@ _OURS = (
     "bulk.sock",
     "worker.db*",
     "mounts",
+    "mount-points",
     "files",
     _SUBPATHS,
     "blobs",
@@ -125,6 +127,7 @@ class StateDir:
         self.usage_database = path / "usage.db"
         self.worker_database = path / "worker.db"
         self.mounts = path / "mounts"
+        self.mount_points = path / "mount-points"
         self.project_files = path / "files"
         self.subpaths = path / _SUBPATHS
         self.blobs = path / "blobs"

@@ -1,5 +1,6 @@
 """Puts together the parts that keep a node's volumes, and check the paths that services mount."""
 
+import asyncio
 import shutil
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
@@ -13,11 +14,12 @@ from pyswarm.daemon.node.state import StateDir
 from worker.bulk.port import BulkPort
 from worker.executor.backend import Backend
 from worker.images import Puller
-from worker.paths import PathGuard, PathWatch
+from worker.paths import MountGuard, PathGuard, PathWatch
 from worker.volumes.backups import Backups
 from worker.volumes.claim_guard import ClaimGuard
 from worker.volumes.interfaces import RunJob
 from worker.volumes.mirror import Mirrors
+from worker.volumes.mount_points import MountPoints
 from worker.volumes.reconciler import Send, VolumeReconciler
 from worker.volumes.removal import Removal
 from worker.volumes.storage import LocalStorage
@@ -50,11 +52,14 @@ class VolumeServices:
             VolumeJobKind.REMOVE: Removal(self.storage, find_task).run,
         }
         self._reconciler = VolumeReconciler(self.storage, jobs, clock)
-        self._paths = PathWatch()
+        mount_points = MountPoints(state.mount_points)
+        self._paths = PathWatch(mount_points)
         self._orders = VolumeOrders()
-        self.volume_guard = PathGuard(
-            ClaimGuard(self.storage, self._reconciler, find_task), self._paths, has_assignments
-        )
+        path_guard = PathGuard(ClaimGuard(self.storage, self._reconciler, find_task), self._paths, has_assignments)
+        self.volume_guard = MountGuard(path_guard, mount_points, backend.volumes)
+        self._containers = backend.containers
+        self._find_task = find_task
+        self._has_orders = asyncio.Event()
 
     @property
     def features(self) -> tuple[str, ...]:
@@ -70,6 +75,7 @@ class VolumeServices:
 
     def offer(self, orders: VolumeOrders, send: Send) -> None:
         self._orders = orders
+        self._has_orders.set()
         self._paths.offer(orders.paths, send)
         self._reconciler.offer(orders, self._paths.report_volumes)
 
@@ -82,8 +88,16 @@ class VolumeServices:
             "the resuming of paused containers": self._pauses.recover,
             "the management of volumes": self._reconciler.run,
             "the check of folders": self._paths.run,
+            "the recording of mount points": self._remember_mount_points,
         }
         await keep_all_running(parts)
+
+    async def _remember_mount_points(self) -> None:
+        """Cover the tasks that have run since before an upgrade."""
+        await self._has_orders.wait()  # by then, the agent has resumed its tasks
+        await self._containers.find("")  # waits until the containers are known
+        tasks = [task for task_id in self._containers.known() if (task := self._find_task(task_id))]
+        await self.volume_guard.remember(tasks)
 
     async def close(self) -> None:
         await self.storage.close()

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from core.clock import SECOND
+from core.settings.paths import bound_path
 from core.settings.volumes import options_digest
 from worker.engine.calls import Engine, EngineError, container_root, ignoring
 from worker.executor.containers import UnnamedFolders
@@ -128,8 +129,8 @@ def unnamed_folders(container: Mapping[str, Any]) -> UnnamedFolders:
 
 
 def _volume(entry: Mapping[str, Any]) -> EngineVolume:
-    driver = entry["Driver"]
-    return EngineVolume(entry["Name"], options_digest(driver, entry.get("Options") or {}), driver == "local")
+    driver, options = entry["Driver"], entry.get("Options") or {}
+    return EngineVolume(entry["Name"], options_digest(driver, options), driver == "local", bound_path(options))
 
 
 def _container(entry: Mapping[str, Any]) -> VolumeContainer:

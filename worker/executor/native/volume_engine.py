@@ -6,6 +6,7 @@ from contextlib import contextmanager
 
 from core.files import make_private_folder
 from core.model import MountType
+from core.settings.paths import bound_path
 from core.settings.volumes import options_digest
 from worker.executor.native.container import NativeContainer
 from worker.executor.native.containers import NativeContainers
@@ -91,7 +92,7 @@ def _may_write(container: NativeContainer) -> bool:
 
 
 def _engine_volume(volume: Volume) -> EngineVolume:
-    return EngineVolume(volume.name, options_digest("local", volume.options))
+    return EngineVolume(volume.name, options_digest("local", volume.options), bound_path=bound_path(volume.options))
 
 
 @contextmanager

@@ -45,6 +45,7 @@ DATA, LOGS = "/srv/shop/data", "/srv/shop/logs"
 FULL, EMPTY = PathState(kind=PathKind.CONTENT, is_folder=True), PathState(kind=PathKind.EMPTY, is_folder=True)
 FILE = PathState(kind=PathKind.CONTENT)
 NFS = replace(FULL, is_network=True, inode=77)
+NO_DISK = PathState(kind=PathKind.UNKNOWN, error="waits for the disk at /srv")
 
 
 class Hosts(SmallCluster):
@@ -283,6 +284,33 @@ def test_task_waits_if_the_data_is_not_mounted_after_a_reboot(
     assert f"{DATA} is no longer on b" in hosts.explain(db)
     hosts.adopt("b", creates=True)
     assert hosts.places(db) == "b"
+
+
+def test_task_waits_for_the_disk_of_its_home_and_then_starts(hosts: Hosts, db: Service) -> None:
+    hosts.put("b", NO_DISK)
+    hosts.run()
+    hosts.report(hosts.live(db.id)[0].id, TaskState.FAILED)
+    hosts.run()
+    assert hosts.places(db) == ""
+    assert f"b {NO_DISK.error}" in hosts.explain(db)
+    hosts.put("b", FULL)
+    hosts.run()
+    assert hosts.places(db) == "b"
+
+
+def test_missing_disk_is_named_if_no_other_node_has_the_path(hosts: Hosts) -> None:
+    hosts.put("b", NO_DISK)
+    assert f"b {NO_DISK.error}" in hosts.explain(hosts.deploy(mounting(DATA, options="", read_only=True)))
+
+
+@pytest.mark.parametrize(("constraint", "messages"), [("", [f"b {NO_DISK.error}"]), ("node.hostname!=b", [])])
+def test_missing_disk_is_named_if_a_global_service_skips_its_node(
+    hosts: Hosts, constraint: str, messages: list[str]
+) -> None:
+    hosts.put("ac", FULL)
+    hosts.put("b", NO_DISK)
+    assert hosts.places(hosts.deploy(mounting(DATA, options="", mode=ServiceMode.GLOBAL, on=constraint))) == "ac"
+    assert [finding.message for finding in advice.of_paths(hosts.store)] == messages
 
 
 def test_orders_keep_the_state_of_the_data_until_a_user_gives_it_up(hosts: Hosts, db: Service) -> None:

@@ -226,8 +226,17 @@ class MemoryDatabase:
 
 def _open(path: Path) -> sqlite3.Connection:
     os.close(os.open(path, os.O_CREAT | os.O_RDWR, 0o600))
+    try:
+        return _connect(path, "NORMAL")
+    except sqlite3.OperationalError:
+        # A full disk has no space for the index of the write-ahead log. This mode keeps the index in memory.
+        return _connect(path, "EXCLUSIVE")
+
+
+def _connect(path: Path, locking_mode: str) -> sqlite3.Connection:
     connection = sqlite3.connect(path, check_same_thread=False)
     try:
+        connection.execute(f"PRAGMA locking_mode = {locking_mode}")
         connection.execute("PRAGMA journal_mode = WAL")
         connection.execute("PRAGMA synchronous = FULL")
         connection.executescript(_SCHEMA)

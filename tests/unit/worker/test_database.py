@@ -150,13 +150,25 @@ async def test_file_that_cannot_be_opened_is_an_error(tmp_path):
 
 @contextmanager
 def full_disk(path):
-    """Simulate a full disk: no file can grow beyond the present size of the database's write-ahead log."""
+    """Simulate a full disk: no file can grow beyond the present size of the database's write-ahead log, if any."""
+    log = path.with_name("worker.db-wal")
     limits = resource.getrlimit(resource.RLIMIT_FSIZE)
-    resource.setrlimit(resource.RLIMIT_FSIZE, (path.with_name("worker.db-wal").stat().st_size, limits[1]))
+    resource.setrlimit(resource.RLIMIT_FSIZE, (log.stat().st_size if log.exists() else 0, limits[1]))
     try:
         yield
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, limits)
+
+
+async def test_database_is_read_on_a_full_disk_and_written_when_there_is_space(path):
+    await (await filled(path)).close()
+    with capture_logs() as events, full_disk(path):
+        database = SqliteDatabase(path)
+        assert [task.id for task, _ in database.tasks()] == ["a", "b"]
+        database.forget("a")
+        await eventually("the write fails", lambda: events)
+    await database.close()
+    assert task_ids(path) == ["b"]
 
 
 async def test_failed_write_is_retried_until_the_disk_has_space(path):

@@ -1,5 +1,6 @@
 """Findings about nodes, and what they mean for a service: its ports, its networks, and errors of the daemons."""
 
+import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
@@ -58,8 +59,10 @@ def of_nodes(view: View, now: int) -> Iterator[Finding]:
     """Yield the findings about all nodes."""
     yield from of_large_packets(view)
     yield from _of_skipped_nodes(view)
+    ready = {key: node for node in view.nodes() if node.status.state is NodeState.READY for key in _machine_keys(node)}
     for node in with_encryption_problems(view, with_overlaps(view.nodes(), view.networks())):
-        yield from about(subject_of_node(node), [*_of_node(view, node), *_often_silent(node, now)])
+        successor = next(filter(None, map(ready.get, _machine_keys(node))), None)
+        yield from about(subject_of_node(node), [*_of_node(view, node, successor), *_often_silent(node, now)])
 
 
 def _of_skipped_nodes(view: View) -> Iterator[Finding]:
@@ -77,11 +80,11 @@ def _of_skipped_nodes(view: View) -> Iterator[Finding]:
             )
 
 
-def _of_node(view: View, node: Node) -> Iterator[Finding]:
+def _of_node(view: View, node: Node, successor: Node | None) -> Iterator[Finding]:
     if node.clones:
         yield _cloned(node)
     if node.status.state is not NodeState.READY:
-        yield _not_ready(view, node)
+        yield _not_ready(view, node, successor)
         return
     engine_error = node.description.engine_error if node.description else ""
     for text in dict.fromkeys(filter(None, (node.status.message, engine_error))):
@@ -122,7 +125,8 @@ def _cloned(node: Node) -> Finding:
     )
 
 
-def _not_ready(view: View, node: Node) -> Finding:
+def _not_ready(view: View, node: Node, successor: Node | None) -> Finding:
+    """Return the finding. `successor` is the ready node as which the same machine has joined again, if any."""
     volumes = (volume for volume in homed_on(view, node.id) if users_of(view, volume.spec.name))
     has_volumes = any(policy_of(view, volume.labels).waits for volume in volumes)
     has_folders = any(paths.users_of(view, name) for name in folders_on(view, node.id))
@@ -140,10 +144,26 @@ def _not_ready(view: View, node: Node) -> Finding:
         return Finding(
             Code.NODE, Severity.ERROR, f"node is down{cause}: {effect}", "see `systemctl status pyswarm` there"
         )
-    found = Finding(Code.NODE, Severity.ERROR, f"node is down{cause}: {effect}", remedy_while_down(node))
+    if successor is not None and (labels := node.spec.labels.keys() - successor.spec.labels.keys()):
+        flags = (f"--label-add {shlex.quote(f'{key}={node.spec.labels[key]}')}" for key in sorted(labels))
+        return Finding(
+            Code.NODE,
+            Severity.ERROR,
+            f"node is down: its machine has joined again as {successor.id}, without this old entry's labels",
+            "to copy them",
+            command=f"pyswarm node update {' '.join(flags)} {successor.id}",
+        )
+    remedy = remedy_while_down(node) if successor is None else f"its machine has joined again as {successor.id}"
+    found = Finding(Code.NODE, Severity.ERROR, f"node is down{cause}: {effect}", remedy)
     if data or node.manager is not None:  # the findings about its data and the quorum have the first steps
         return found
-    return replace(found, remedy=f"{found.remedy}; if it is gone for good", command=f"pyswarm node rm {node.id}")
+    condition = "if it is gone for good" if successor is None else "to remove this old entry"
+    return replace(found, remedy=f"{remedy}; {condition}", command=f"pyswarm node rm {node.id}")
+
+
+def _machine_keys(node: Node) -> list[tuple[str, str]]:
+    """Return what two entries of one machine have in common: the hostname, with the hardware or with the address."""
+    return [(hostname_of(node), value) for value in (node.machine_id, node.status.addr) if value]
 
 
 def on_nodes(view: View, service: Service, live: Sequence[Task]) -> Iterator[Finding]:

@@ -5,10 +5,13 @@ from typing import Any, TypeVar
 
 from core.errors import InvalidArgument, NotFound
 from core.model import Node, StoreObject, Task
+from core.words import shortened
 from manager.state.store.kinds import STORED
 from manager.state.store.view import View
 
 T = TypeVar("T", bound=StoreObject)
+_LONGEST_LIST = 300
+"""In bytes."""
 
 
 def lookup(view: View, kind: type[T], ref: str) -> T:
@@ -48,5 +51,8 @@ def _with_name(view: View, kind: type[Any], name: str) -> list[Any]:
 def _single(kind: type[T], candidates: Iterable[T], ref: str) -> T | None:
     found = list(candidates)
     if len(found) > 1:
-        raise InvalidArgument(f"{STORED[kind].noun} {ref} is ambiguous ({len(found)} matches found)")
+        # A machine that has joined again has two entries with one name, which differ by their state.
+        nodes = sorted(f"{item.id} ({item.status.state.name.lower()})" for item in found if isinstance(item, Node))
+        advice = f": give one of the ids {shortened(', '.join(nodes), _LONGEST_LIST)}" if nodes else ""
+        raise InvalidArgument(f"{STORED[kind].noun} {ref} is ambiguous ({len(found)} matches found){advice}")
     return found[0] if found else None

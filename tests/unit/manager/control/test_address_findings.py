@@ -4,9 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from core.model import Network, NetworkSpec, NodeState, Role
+from core.errors import InvalidArgument
+from core.model import Network, NetworkSpec, Node, NodeState, Role
 from manager.diagnosis import Code
 from manager.diagnosis.cluster import of_objects
+from manager.state.store.search import lookup
 from tests.support.memory.volume_cluster import VolumeCluster
 
 
@@ -42,3 +44,23 @@ def test_only_the_node_with_an_unusable_address_is_named(odd: str, state: NodeSt
 
 def test_encrypted_networks_may_mix_ip_versions():
     assert not skipped(with_addresses("192.0.2.1", "192.0.2.2", "2001:db8::1", is_encrypted=True))
+
+
+def test_old_entry_of_a_machine_that_has_joined_again_offers_its_labels():
+    cluster = with_addresses("192.0.2.1", "192.0.2.3", "192.0.2.3")
+    old, new = cluster.node("c"), cluster.node("b")
+    cluster.change_node("c", spec=replace(old.spec, labels={"disk": "fast ssd"}))
+    cluster.change_node("b", description=replace(new.description, hostname="db"))
+    cluster.change_node("c", description=replace(old.description, hostname="db"))
+    cluster.set_state("c", NodeState.DOWN)
+
+    def command() -> str:
+        (finding,) = (item for item in of_objects(cluster.store, cluster.now) if item.code is Code.NODE)
+        assert "its machine has joined again as b" in finding.message + finding.remedy
+        return finding.command
+
+    assert command() == "pyswarm node update --label-add 'disk=fast ssd' b"
+    cluster.change_node("b", spec=replace(new.spec, labels={"disk": "fast ssd"}))
+    assert command() == "pyswarm node rm c"
+    with pytest.raises(InvalidArgument, match=r"give one of the ids b \(ready\), c \(down\)"):
+        lookup(cluster.store, Node, "db")

@@ -279,8 +279,8 @@ class Manager:
             (joining, config.listen_port + JOINING_OFFSET, self._credentials.bootstrap_server_credentials()),
         ):
             listen(each, _address(config.listen_host, port), credentials)
-            await each.start()
             self._servers.append(each)
+            await _start(each)
 
     async def _bootstrap(self, bootstrap: Bootstrap) -> None:
         await self._until_leading()
@@ -363,6 +363,15 @@ class Manager:
 
 def _address(host: str, port: int) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+async def _start(server: grpc.aio.Server) -> None:
+    """Start the server completely, also if this call is cancelled. Only a started server releases its port."""
+    starting = asyncio.ensure_future(server.start())
+    try:
+        await asyncio.shield(starting)
+    finally:
+        await starting
 
 
 async def _cancel(task: "asyncio.Task[None] | None") -> None:

@@ -1,7 +1,7 @@
 """A Raft member: connects the Raft algorithm, the transport, the disk and the state machine."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Coroutine
+from collections.abc import AsyncIterator, Callable, Collection, Coroutine, Sequence
 from random import Random
 from typing import Any
 
@@ -354,6 +354,10 @@ class RaftNode:
         # While the disk is slow, slow down the sender instead of filling the memory.
         while self._received - self._algorithm.taken > _MAX_BACKLOG and self._view.failure is None:  # noqa: ASYNC110
             await asyncio.sleep(0.01)
+
+    async def locate(self, addrs: Collection[str]) -> Sequence[str]:
+        """Connect to members that have moved to one of `addrs`. Return the addresses at which members answer."""
+        return await self._members.locate(addrs)
 
     def reaches(self, node_id: str) -> bool:
         return self._links.reachable(node_id)

@@ -1,6 +1,7 @@
 """Adds, updates and removes members, one at a time. Only the leader does this."""
 
-from collections.abc import Callable, Coroutine
+import asyncio
+from collections.abc import Callable, Collection, Coroutine, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -114,6 +115,26 @@ class Members:
                 await self._proposals.change(Change(replace(peer, learner=False)))
             except (ChangePending, UnknownOutcome) as error:
                 log.info("a joining manager is no voter yet", node=node_id, reason=error.message)
+
+    async def locate(self, addrs: Collection[str]) -> Sequence[str]:
+        """Look for the other members at their recorded addresses and at `addrs`, and connect to those that have moved.
+
+        Return the addresses at which members have answered. This needs no leader.
+        """
+        own = self._view.own
+        others = [peer for peer in self._view.configuration.peers.values() if peer.node_id != own.node_id]
+        candidates = [replace(peer, addr=addr) for peer in others for addr in {peer.addr, *addrs} - {own.addr}]
+        answers = await asyncio.gather(*map(self._connect_if_found, candidates))
+        return [peer.addr for peer, has_answered in zip(candidates, answers, strict=True) if has_answered]
+
+    async def _connect_if_found(self, peer: Peer) -> bool:
+        try:
+            await probe(self._credentials, peer)
+        except FailedPrecondition:
+            return False
+        if not self._links.reachable(peer.node_id):
+            self._links.seen_at(peer.node_id, peer.addr)
+        return True
 
     def record_addresses(self) -> None:
         """If this member leads, write the changed addresses of members into the log."""

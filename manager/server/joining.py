@@ -1,6 +1,7 @@
 """Joins this manager to the cluster's Raft group, and reports its changed address to the other managers."""
 
 import asyncio
+import random
 from collections.abc import Sequence
 
 from core.errors import PyswarmError, Unavailable
@@ -8,6 +9,8 @@ from core.logs import logger
 from raft import RaftNode
 
 _ANNOUNCE_RETRY = 1.0
+_ANNOUNCE_TIMEOUT = 5.0
+"""Seconds for one attempt. Without a limit, an attempt at an old address would delay the search for the new ones."""
 
 log = logger("manager")
 
@@ -30,13 +33,20 @@ async def join(raft: RaftNode, managers: Sequence[str]) -> None:
 
 
 async def announce(raft: RaftNode, managers: Sequence[str]) -> None:
-    """Report this manager's new address to the other managers. Retry until the Raft log contains the address."""
-    own = next((member for member in raft.members() if member.node_id == raft.own.node_id), None)
-    while own is not None and own.addr != raft.own.addr:
-        others = [member.addr for member in raft.members() if member.node_id != own.node_id]
+    """Report this manager's new address to the other managers. Retry until the Raft log contains the address.
+
+    The others may have moved too, to addresses among `managers` (host:port).
+    """
+    while any(member.node_id == raft.own.node_id and member.addr != raft.own.addr for member in raft.members()):
+        found = await raft.locate(managers)
+        # A manager that is not in this member's log yet is not found, but can take the report.
+        asked = list(found or set(managers) - {raft.own.addr})
+        random.shuffle(asked)
         try:
-            await join(raft, [*others, *managers])
+            async with asyncio.timeout(_ANNOUNCE_TIMEOUT):
+                await join(raft, asked)
             return
-        except PyswarmError as error:
-            log.warning("cannot report this manager's new address to the other managers yet", reason=error.message)
+        except (PyswarmError, TimeoutError) as error:
+            reason = error.message if isinstance(error, PyswarmError) else "no leader answers"
+            log.warning("cannot report this manager's new address to the other managers yet", reason=reason)
             await asyncio.sleep(_ANNOUNCE_RETRY)

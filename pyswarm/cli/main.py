@@ -93,6 +93,7 @@ _SECTIONS: dict[str, Lazy] = {
     },
     "Rarely needed": {
         "ca": ("pyswarm.cli.cluster.ca", "authority", "Show and rotate the root certificate of the nodes"),
+        "reconnect": ("pyswarm.cli.cluster.reconnect", "reconnect", "Give this node or its managers new addresses"),
         "unlock": ("pyswarm.cli.cluster.unlock", "unlock", "Unlock this manager"),
         "unlock-key": ("pyswarm.cli.cluster.unlock", "unlock_key", "Manage the unlock key"),
         "metrics": ("pyswarm.cli.monitoring.metrics", "metrics", "Print a Grafana dashboard, or Prometheus alerts"),

@@ -119,6 +119,16 @@ class JoinRequest:
 
 
 @dataclass(frozen=True, slots=True)
+class ReconnectRequest:
+    """New addresses of a node and of its managers. None keeps a setting, and an empty text restores its default."""
+
+    managers: tuple[str, ...] = ()
+    listen_addr: str | None = None
+    advertise_addr: str | None = None
+    data_path_addr: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class RestoreRequest:
     listen_addr: str = ""
     advertise_addr: str = ""
@@ -269,6 +279,13 @@ class NodeApi(Protocol):
 
     async def join(self, request: JoinRequest) -> None:
         """Join a cluster, and wait for a session with a manager. Raise AlreadyInSwarm if already in a cluster."""
+        ...
+
+    async def reconnect(self, request: ReconnectRequest) -> Sequence[str]:
+        """Save the addresses, and connect to the cluster again. Containers are not affected.
+
+        Return warnings if no leader is reached in time. Raise NotInSwarm, and InvalidArgument for a wrong address.
+        """
         ...
 
     async def leave(self, force: bool) -> Sequence[str]:

@@ -34,8 +34,12 @@ class Links:
         self._unsubscribe = credentials.subscribe(self._renew)
 
     def follow(self, configuration: Configuration) -> None:
-        """Open, renew and close links to match `configuration`."""
-        self._configuration = configuration
+        """Open, renew and close links to match `configuration`.
+
+        A link keeps an address from `seen_at` until the entry of its own member changes. Otherwise, if several members
+        have moved, the record of the first new address would cut off the others.
+        """
+        before, self._configuration = self._configuration, configuration
         wanted = {peer.node_id: peer for peer in configuration.peers.values() if peer.node_id != self._own.node_id}
         for node_id in self._links.keys() - wanted.keys():
             self._drop(node_id)
@@ -43,7 +47,7 @@ class Links:
             link = self._links.get(node_id)
             if link is None:
                 self._links[node_id] = self._open(peer)
-            elif (link.peer.addr, link.peer.incarnation) != (peer.addr, peer.incarnation):
+            elif _target(peer) not in (_target(link.peer), _target(before.peers[node_id])):
                 link.renew(peer)
 
     def send(self, receiver: str, message: Message) -> None:
@@ -61,7 +65,7 @@ class Links:
         return None if link is None else link.connection
 
     def seen_at(self, node_id: str, addr: str) -> None:
-        """Connect to the member `node_id` at `addr` without delay, because it has just connected to this member."""
+        """Connect to the member `node_id` at `addr` without delay, because it has just been seen there."""
         link = self._links.get(node_id)
         if link is None or (link.up and link.peer.addr == addr):
             return
@@ -103,3 +107,7 @@ class Links:
         self._post(Connected(node_id) if up else Disconnected(node_id))
         if up:
             self._moved()
+
+
+def _target(peer: Peer) -> tuple[str, int]:
+    return peer.addr, peer.incarnation

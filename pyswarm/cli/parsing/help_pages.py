@@ -33,6 +33,7 @@ EXAMPLES = {
         "pyswarm node add --role manager --advertise-addr eth1 admin@192.0.2.2:2222",
     ],
     "join": ["pyswarm join --token - 192.0.2.1:2377 < token-file"],
+    "reconnect": ["pyswarm reconnect 192.0.2.1 192.0.2.2 192.0.2.3", "pyswarm reconnect --advertise-addr eth1"],
     "join-token": ["pyswarm join-token -q worker"],
     "update": [
         "pyswarm update --autolock=true --task-history-limit 10",

@@ -5,7 +5,7 @@ from typing import NoReturn
 
 from manager.state.backup import BlobData
 from pyswarm.daemon.http.request import NodeForAdmins
-from pyswarm.daemon.node_api import InitRequest, JoinRequest, RecoveryRequest, RestoreRequest
+from pyswarm.daemon.node_api import InitRequest, JoinRequest, ReconnectRequest, RecoveryRequest, RestoreRequest
 
 
 class AdminNodeCalls:
@@ -27,6 +27,9 @@ class AdminNodeCalls:
         raise NodeForAdmins
 
     def join(self, request: JoinRequest) -> NoReturn:
+        raise NodeForAdmins
+
+    def reconnect(self, request: ReconnectRequest) -> NoReturn:
         raise NodeForAdmins
 
     def leave(self, force: bool) -> NoReturn:

@@ -21,6 +21,7 @@ START_ROUTES: tuple[Route, ...] = (
     ("GET", "/info", system.info),
     ("POST", "/swarm/join", joining.join),
     ("POST", "/swarm/leave", joining.leave),
+    ("POST", "/pyswarm/reconnect", joining.reconnect),
     ("GET", "/pyswarm/hazards/leave", joining.hazards_of_leaving),
 )
 

@@ -2,7 +2,7 @@
 
 import ipaddress
 import socket
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from core.errors import InvalidArgument
@@ -25,6 +25,18 @@ class HostPort:
 
     def __str__(self) -> str:
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+
+@dataclass(frozen=True)
+class NodeAddresses:
+    advertised: HostPort
+    listening: HostPort
+    data_path: str
+    """Empty if the packets of networks use the advertised address."""
+
+    def __str__(self) -> str:
+        data_path = self.data_path or self.advertised.host
+        return f"{self.advertised} (listening on {self.listening}, data path {data_path})"
 
 
 def parse_host_port(text: str, default_port: int = MANAGER_PORT) -> HostPort:
@@ -145,8 +157,11 @@ def _only_address(interfaces: Mapping[str, Sequence[str]]) -> str:
     return next(iter(own.values()))[0]
 
 
-def listen_address(config: DaemonConfig, state: StateDir, membership: Membership) -> HostPort:
-    return _current_address(_configured_listen_address(config, membership), state)
+def node_addresses(config: DaemonConfig, state: StateDir, membership: Membership) -> NodeAddresses:
+    """Return all addresses that this node uses now. Blocks and raises like `own_address`."""
+    listening = _current_address(_configured_listen_address(config, membership), state)
+    data_path = _resolved(membership.data_path, state).host if membership.data_path else ""
+    return NodeAddresses(own_address(config, state, membership), listening, data_path)
 
 
 def own_address(config: DaemonConfig, state: StateDir, membership: Membership) -> HostPort:
@@ -155,38 +170,89 @@ def own_address(config: DaemonConfig, state: StateDir, membership: Membership) -
     Blocks while a manager's host name is looked up. Raises InvalidArgument if no address can be chosen.
     """
     port = _configured_listen_address(config, membership).port
-    if not membership.advertise:
-        for manager in membership.managers:
-            if host := source_address(manager):
-                return HostPort(host, port)
-    interfaces = interface_addresses()
+    if membership.advertise:
+        return _resolved(membership.advertise, state, port)
+    for manager in membership.managers:
+        if host := source_address(manager):
+            return HostPort(host, port)
     interface = state.interfaces().get(_CHOSEN, "")
-    if not membership.advertise and interface in interfaces:
-        return HostPort(interfaces[interface][0], port)
-    return _current_address(choose_address(membership.advertise, interfaces, port), state)
+    return _resolved(interface if interface in interface_addresses() else "", state, port)
 
 
-def data_path_address(membership: Membership) -> str:
-    """Return the configured address for VXLAN packets, if any. Raises InvalidArgument."""
-    return choose_address(membership.data_path, interface_addresses()).host if membership.data_path else ""
+def _resolved(wanted: str, state: StateDir, default_port: int = MANAGER_PORT) -> HostPort:
+    """Return the present address for `wanted`, which is an argument of `choose_address`.
 
-
-def remember_interfaces(config: DaemonConfig, state: StateDir, membership: Membership, chosen: HostPort) -> None:
-    """Save which interfaces have the listen address and the advertised address.
-
-    If the machine loses such an address, the node uses another address of the same interface. `chosen` is the
-    address that the node advertises if none is configured. Raises OSError.
+    An interface keeps its saved IP version if it can, because the other nodes use that version.
     """
     known = state.interfaces()
-    wanted = {_configured_listen_address(config, membership).host}
-    if membership.advertise:
-        wanted.add(parse_host_port(membership.advertise).host)
+    interfaces = {}
+    for name, addresses in interface_addresses().items():
+        version = known.get(_version_key(name))
+        interfaces[name] = [address for address in addresses if _version_of(address) == version] or addresses
+    return _current_address(choose_address(wanted, interfaces, default_port), state)
+
+
+def remember_interfaces(config: DaemonConfig, state: StateDir, membership: Membership, used: NodeAddresses) -> None:
+    """Save the interface of each fixed address, and the IP version that the node uses on each interface.
+
+    If the machine loses a fixed address, the node uses another address of the same interface. Raises OSError.
+    """
+    known = state.interfaces()
     by_address = {address: name for name, own in interface_addresses().items() for address in own}
-    found = {address: by_address[address] for address in wanted & by_address.keys()}
-    if not membership.advertise and _CHOSEN not in known and chosen.host in by_address:
-        found[_CHOSEN] = by_address[chosen.host]
+    fixed = _configured_hosts(config, membership).values()
+    found = {address: by_address[address] for address in fixed if address in by_address}
+    if not membership.advertise and _CHOSEN not in known and used.advertised.host in by_address:
+        found[_CHOSEN] = by_address[used.advertised.host]
+    for address in (used.advertised.host, used.data_path):
+        is_of_interface = address in by_address and address not in fixed
+        if is_of_interface and (key := _version_key(by_address[address])) not in known:
+            found[key] = _version_of(address)
     if not found.items() <= known.items():
         state.save_interfaces(known | found)
+
+
+def forget_interfaces(state: StateDir, given: Iterable[str]) -> None:
+    """Delete what is saved about the addresses and interfaces that a user has `given` anew. Raises OSError."""
+    known = state.interfaces()
+    hosts = {parse_host_port(text).host if text else _CHOSEN for text in given}
+    outdated = hosts | {_version_key(known.get(host, host)) for host in hosts}
+    state.save_interfaces({key: value for key, value in known.items() if key not in outdated})
+
+
+def lost_address(config: DaemonConfig, state: StateDir, membership: Membership) -> str:
+    """Return a message if the machine has lost a configured address or interface without a replacement; else empty."""
+    known, interfaces = state.interfaces(), interface_addresses()
+    present = {address for own in interfaces.values() for address in own}
+    for flag, host in _configured_hosts(config, membership).items():
+        if host in known:
+            is_lost = _current_address(HostPort(host, 0), state).host not in present
+        else:
+            is_lost = _version_key(host) in known and host not in interfaces
+        if is_lost:
+            return (
+                f"this machine no longer has an address for {flag} {host}: restore it, or run "
+                f"`pyswarm reconnect {flag} ADDR` on this node"
+            )
+    return ""
+
+
+def _configured_hosts(config: DaemonConfig, membership: Membership) -> dict[str, str]:
+    """Return the addresses and interfaces that the user has given, without ports. The keys are the flags."""
+    given = {
+        "--advertise-addr": membership.advertise,
+        "--listen-addr": config.listen_addr or membership.listen,
+        "--data-path-addr": membership.data_path,
+    }
+    return {flag: parse_host_port(text).host for flag, text in given.items() if text}
+
+
+def _version_key(interface: str) -> str:
+    """Return the key in interfaces.json for the interface's IP version."""
+    return f"version/{interface}"
+
+
+def _version_of(address: str) -> str:
+    return "6" if ":" in address else "4"
 
 
 def _configured_listen_address(config: DaemonConfig, membership: Membership) -> HostPort:

@@ -16,7 +16,7 @@ from manager.ca import first_manager, new_cluster
 from manager.control.validation import validate_cluster_spec
 from manager.server.config import Bootstrap
 from pyswarm.daemon.config import DaemonConfig
-from pyswarm.daemon.node.addresses import data_path_address, own_address
+from pyswarm.daemon.node.addresses import node_addresses
 from pyswarm.daemon.node.beside_swarm import with_data_path_port, with_listen_port
 from pyswarm.daemon.node.engine import engine_info
 from pyswarm.daemon.node.execution import backend_of
@@ -43,8 +43,7 @@ async def create_cluster(config: DaemonConfig, state: StateDir, request: InitReq
     engine = await engine_info(config.engine)
     request = with_data_path_port(with_listen_port(request, engine), engine)
     membership = Membership(request.advertise_addr, request.listen_addr, data_path=request.data_path_addr)
-    address = own_address(config, state, membership)
-    data_path_address(membership)
+    address = node_addresses(config, state, membership).advertised
     now = WallClock().now()
     spec = replace(
         request.spec,

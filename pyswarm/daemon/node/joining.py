@@ -7,7 +7,7 @@ from core.errors import InvalidArgument
 from identity.credentials import Credentials
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.node import enrollment
-from pyswarm.daemon.node.addresses import data_path_address, own_address, parse_host_port
+from pyswarm.daemon.node.addresses import node_addresses, parse_host_port
 from pyswarm.daemon.node.beside_swarm import check_cluster_port, with_listen_port
 from pyswarm.daemon.node.engine import engine_info
 from pyswarm.daemon.node.keychain import Keychain, new_keychain
@@ -22,8 +22,7 @@ async def join_cluster(config: DaemonConfig, state: StateDir, request: JoinReque
     engine = await engine_info(config.engine)
     request = with_listen_port(request, engine)
     membership = Membership(request.advertise_addr, request.listen_addr, remotes, request.data_path_addr)
-    own_address(config, state, membership)
-    data_path_address(membership)
+    node_addresses(config, state, membership)
     credentials = await enrollment.join(
         remotes,
         request.join_token,

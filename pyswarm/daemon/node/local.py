@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterable, Awaitable, Iterator, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, nullcontext
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
@@ -24,10 +24,11 @@ from identity.unlock import parse_unlock_key
 from pyswarm.daemon.attachments.service import NodeAttachments
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.node.addresses import (
-    HostPort,
+    NodeAddresses,
     interface_addresses,
     links_in,
-    own_address,
+    lost_address,
+    node_addresses,
     remember_interfaces,
     without_alias,
 )
@@ -39,8 +40,9 @@ from pyswarm.daemon.node.joining import join_cluster
 from pyswarm.daemon.node.keychain import load_keychain
 from pyswarm.daemon.node.leaving import last_copies_warning, leave_warning, remaining_copies, take_down, wipe_state
 from pyswarm.daemon.node.member import Member
+from pyswarm.daemon.node.reconnecting import save_addresses
 from pyswarm.daemon.node.rejoining import join_again, may_join_again, wait_for_session
-from pyswarm.daemon.node.state import StateDir
+from pyswarm.daemon.node.state import Membership, StateDir
 from pyswarm.daemon.node_api import (
     AlreadyInSwarm,
     InitRequest,
@@ -51,6 +53,7 @@ from pyswarm.daemon.node_api import (
     NotInSwarm,
     NotLocked,
     NotManager,
+    ReconnectRequest,
     RecoveryPlan,
     RecoveryRequest,
     RestoreRequest,
@@ -75,6 +78,11 @@ _ADDRESS_SECONDS = 5.0
 _CONFIRM_SECONDS = 2.0
 """Seconds until the second check. With the default heartbeat, the node can be down ten seconds after the change."""
 _CLONE_SECONDS = 2.0
+_RECONNECT_SECONDS = 10.0
+_NO_LEADER_YET = (
+    "this node has not reached a leader yet, and keeps trying. The managers elect one when most of them know each "
+    "other's addresses; `pyswarm info` shows what this node has tried"
+)
 _STARTING = "the manager is starting; try again in a moment"
 
 _Request = TypeVar("_Request", InitRequest, JoinRequest)
@@ -195,25 +203,34 @@ class LocalNodeApi:
                 f"{LEAVE_DELETES}"
             )
         self._locked = False
+        self._check_addresses(membership)
         await self._guard.check(membership, keychain.credentials)
         member = Member(self._config, self._state, membership, keychain.credentials, keychain)
         await self._start(member, member.resume())
 
+    def _check_addresses(self, membership: Membership) -> None:
+        """Raise InvalidArgument, with the remedy for a member, if this node cannot choose its addresses."""
+        try:
+            node_addresses(self._config, self._state, membership)
+        except InvalidArgument as error:
+            lost = lost_address(self._config, self._state, membership)
+            raise InvalidArgument(lost or f"{error.message}; `pyswarm reconnect` sets this node's addresses") from None
+
     async def follow_address(self) -> None:
-        """Watch this machine's addresses until cancelled. If the node's address changes, reconnect to the cluster with
-        the new address.
+        """Watch this machine's addresses until cancelled. If an address of the node changes, reconnect to the cluster
+        with the new one.
 
         Containers and published ports are not affected.
         """
-        seen: HostPort | None = None
+        seen: NodeAddresses | None = None
         while True:
             await asyncio.sleep(_ADDRESS_SECONDS if seen is None else _CONFIRM_SECONDS)
             async with self._change_lock:
-                before, now = seen, await self._new_address()
+                before, now = seen, await self._new_addresses()
                 seen = now
                 if self._member is None or now is None or now != before:
                     continue
-                log.warning("this node's address has changed", before=str(self._member.address), now=str(now))
+                log.warning("this node's address has changed", before=str(self._member.addresses), now=str(now))
                 self._error = f"this node has the new address {now}; it is connecting to the cluster again"
                 await self._stop_member()
             await self.resume()
@@ -231,20 +248,43 @@ class LocalNodeApi:
                 await self._guard.shut_out()
             await self.resume()
 
-    async def _new_address(self) -> HostPort | None:
-        """Return this node's new advertised address, or None if it has not changed."""
+    async def _new_addresses(self) -> NodeAddresses | None:
+        """Return this node's addresses if one has changed; else None. Report an address that is lost."""
         if self._member is None:
             return None
+        used = self._member.addresses
         try:
             membership = self._state.load()
             if membership is None:
                 return None
-            address = self._member.address
-            await asyncio.to_thread(remember_interfaces, self._config, self._state, membership, address)
-            now = await asyncio.to_thread(own_address, self._config, self._state, membership)
+            arguments = self._config, self._state, membership
+            with suppress(OSError):  # the node follows its addresses on a full disk too
+                await asyncio.to_thread(remember_interfaces, *arguments, used)
+            self._member.set_address_problem(await asyncio.to_thread(lost_address, *arguments))
+            now = await asyncio.to_thread(node_addresses, *arguments)
         except (PyswarmError, OSError):
             return None  # no address is available at the moment
-        return now if now != address else None
+        return now if now != used else None
+
+    async def reconnect(self, request: ReconnectRequest) -> Sequence[str]:
+        async with self._change_lock:
+            membership = self._state.load()
+            if membership is None:
+                raise NotInSwarm
+            try:
+                await asyncio.to_thread(save_addresses, self._config, self._state, membership, request, self.connected)
+            except OSError as error:
+                raise self._disk_failed(error) from error
+            if self._locked:
+                return [SwarmLocked().message]
+            if self._member is not None:  # otherwise, `resume` is running and reads the addresses at its next attempt
+                self._error = "this node has new addresses; it is connecting to the cluster again"
+                await self._stop_member()
+                self._resuming = asyncio.create_task(self.resume())
+        with suppress(TimeoutError):
+            async with asyncio.timeout(self._config.timeout_factor * _RECONNECT_SECONDS):
+                await wait_for_session(lambda: self.connected, self._config.timeout_factor)
+        return [] if self.connected else [self.status().error or _NO_LEADER_YET]
 
     async def init(self, request: InitRequest) -> str:
         await import_late("pyswarm.daemon.node.bootstrap")
@@ -352,7 +392,7 @@ class LocalNodeApi:
             return LocalNode(state=state, error=self._error)
         return LocalNode(
             node_id=member.identity.node_id,
-            addr=member.address.host,
+            addr=member.addresses.advertised.host,
             state="error" if member.error else "active",
             is_manager=member.manager is not None,
             remote_managers=member.managers,

@@ -16,6 +16,7 @@ from core.errors import PyswarmError, Unavailable
 from core.faults import Faults, Part, keep_running
 from core.late_imports import import_late
 from core.model import Role
+from core.model.status import NodeReport, ReportCode
 from core.transport.streams import Stream
 from identity.credentials import Credentials
 from identity.model import NodeIdentity
@@ -25,7 +26,7 @@ from proto.streams_pb2 import PortConnection
 from pyswarm.daemon.attachments.service import NodeAttachments
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.http.audit_files import serve_audit
-from pyswarm.daemon.node.addresses import data_path_address, listen_address, own_address
+from pyswarm.daemon.node.addresses import node_addresses
 from pyswarm.daemon.node.enrollment import withdraw
 from pyswarm.daemon.node.execution import Execution, backend_of
 from pyswarm.daemon.node.keychain import Keychain
@@ -66,6 +67,7 @@ if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
     from manager.server.manager import Manager
 
 SESSION_WAIT = 5.0
+_OUTAGE_SECONDS = 4.0
 
 
 class Member:
@@ -80,14 +82,14 @@ class Member:
         keychain: Keychain,
         bootstrap: Bootstrap | None = None,
     ) -> None:
-        self.address = own_address(config, state, membership)
         # This can fail, so it comes before anything is opened: a retry would find the host's networks still locked.
-        data_path_addr = data_path_address(membership)
+        self.addresses = node_addresses(config, state, membership)
+        self._address_problems: tuple[NodeReport, ...] = ()
+        self._given_managers = membership.managers
         self._faults = Faults()
         self._reported_managers: tuple[ManagerPeer, ...] = ()
         self._config = config
         self._state = state
-        self._listen = listen_address(config, state, membership)
         self._credentials = credentials
         credentials.timeout_factor = config.timeout_factor
         self.keychain = keychain
@@ -115,7 +117,7 @@ class Member:
         self.evictions = Counter[str]()
         self._cleanup = Cleanup(engine, state.execs)
         self._connections = Connections(credentials.channel)
-        self._agent: Agent = self._new_agent(membership.managers, data_path_addr, self._stream_server(engine))
+        self._agent: Agent = self._new_agent(membership.managers, self._stream_server(engine))
         self._locker = Locker(keychain, Backoff(Random(), first=1.0, limit=30.0))
         self._role = self._new_role(bootstrap)
         self._renewer = Renewer(credentials, keychain.save, self._ask, WallClock(), Random())
@@ -132,7 +134,7 @@ class Member:
             on_ingress=self._ports.use_network,
         )
 
-    def _new_agent(self, managers: tuple[str, ...], data_path_addr: str, streams: StreamServer) -> Agent:
+    def _new_agent(self, managers: tuple[str, ...], streams: StreamServer) -> Agent:
         tasks_cgroup = self._config.cgroup_parent if self._config.executor == "native" else ""
         conntrack = ConntrackUsage()
         pressure = Pressure(lambda: self.disks.spaces, cgroup=tasks_cgroup)
@@ -146,12 +148,12 @@ class Member:
             rng=Random(),
             on_info=self._on_info,
             held=self._saved_certificate,
-            addr=self.address.host,
+            addr=self.addresses.advertised.host,
             secrets_and_configs=self._execution.secrets_and_configs,
             networks=self._networks,
-            data_path_addr=data_path_addr,
+            data_path_addr=self.addresses.data_path,
             errors=lambda: (*self._problems, *self._faults.messages),
-            reports=lambda: (*self.disks.reports, *conntrack.reports()),
+            reports=lambda: (*self.disks.reports, *conntrack.reports(), *self._address_problems),
             shortages=pressure.shortages,
             overloads=Overloads(self.meter, pressure).measure,
             streams=streams,
@@ -195,7 +197,7 @@ class Member:
         return ManagerRole(
             self._credentials,
             self._agent,
-            str(self.address),
+            str(self.addresses.advertised),
             self._new_manager,
             self._locker.follow,
             self._state.wipe_raft,
@@ -261,7 +263,9 @@ class Member:
         problems = (report.message for report in self._networks.problems)
         networks = (*problems, *self._networks.errors, *self.attachments.warnings)
         host = (*self._ports.kernel.warnings, *self.repairs.warnings, *self._execution.sockets.warnings)
-        reports = (report.message for report in (*self.disks.reports, *self._agent.hangs.reports))
+        reports = (
+            report.message for report in (*self._address_problems, *self.disks.reports, *self._agent.hangs.reports)
+        )
         return (*connection, *self._faults.messages, *unserved, *networks, *host, *reports)
 
     @property
@@ -301,6 +305,25 @@ class Member:
         """Let the agent also try the manager at `addr` (host:port)."""
         self._agent.set_managers([addr, *self._agent.managers])
 
+    def set_address_problem(self, message: str) -> None:
+        """Show `message` in `info` and `status`, until this is called with an empty one."""
+        problems = (NodeReport(ReportCode.HOST, message),) if message else ()
+        if problems != self._address_problems:
+            self._address_problems = problems
+            self._agent.describe_again()
+
+    async def _try_given_managers(self) -> None:
+        """During an outage, let the agent also try the addresses of `join` or `reconnect`. Run until cancelled.
+
+        Each session replaces the agent's list, but these addresses may become valid later, as in a planned move.
+        """
+        while True:
+            was_connected = self.connected
+            await asyncio.sleep(_OUTAGE_SECONDS)
+            if not was_connected and not self.connected:
+                missing = [addr for addr in self._given_managers if addr not in self._agent.managers]
+                self._agent.set_managers([*missing, *self._agent.managers])
+
     async def wait_for_role(self) -> None:
         """After `resume`, wait until the manager runs or has failed to start. `error` is the reason of a failure."""
         await self._role.wait_for_first_attempt()
@@ -310,6 +333,7 @@ class Member:
         self._cleanup.resume()
         await self._ports.start()
         self._spawn("the agent", self._agent.run)
+        self._spawn("the search for moved managers", self._try_given_managers)
         self._spawn("the repair of networks", self._networks.run)
         if self._networks.features:
             self._spawn("the check of the tunnel", self._networks.watch_tunnel)
@@ -364,9 +388,9 @@ class Member:
 
         config = ManagerConfig(
             self._state.raft,
-            str(self.address),
-            self._listen.host,
-            self._listen.port,
+            str(self.addresses.advertised),
+            self.addresses.listening.host,
+            self.addresses.listening.port,
             self.keychain.log_keys,
         )
         return Manager(

@@ -1,8 +1,8 @@
-"""The request of `swarm join`."""
+"""The requests of `swarm join` and `reconnect`."""
 
 from core.errors import InvalidArgument
 from core.model import Availability
-from pyswarm.daemon.node_api import JoinRequest
+from pyswarm.daemon.node_api import JoinRequest, ReconnectRequest
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.names import AVAILABILITIES
 
@@ -19,4 +19,21 @@ def read_join(body: object) -> JoinRequest:
     )
     if not request.remote_addrs:
         raise InvalidArgument("RemoteAddrs must name at least one manager, as HOST:PORT")
+    return request
+
+
+def read_reconnect(body: object) -> ReconnectRequest:
+    fields = Fields(body)
+
+    def given(key: str) -> str | None:
+        return fields.text(key) if fields.has(key) else None
+
+    request = ReconnectRequest(
+        managers=fields.texts("RemoteAddrs"),
+        listen_addr=given("ListenAddr"),
+        advertise_addr=given("AdvertiseAddr"),
+        data_path_addr=given("DataPathAddr"),
+    )
+    if request == ReconnectRequest():
+        raise InvalidArgument("no address was given: name the managers' addresses, or a new address of this node")
     return request

@@ -41,7 +41,7 @@ MARKER = "marker"
 ROUTES = {f"{method} {path}".replace("{id}", "{ref}") for method, path, _ in endpoints.ROUTES}
 ADMINS_ONLY = re.compile(
     r"\S+ /swarm/.*|(POST|DELETE) /nodes.*"
-    r"|\S+ /pyswarm/(nodes|backup|restore|recovery|notifiers|users|builds)(/.*)?"
+    r"|\S+ /pyswarm/(nodes|backup|restore|recovery|reconnect|notifiers|users|builds)(/.*)?"
     r"|(POST|DELETE) /pyswarm/(teams|gateway|backup-targets|router|paths|certificates/\{ref\})(/.*)?"
     r"|POST \S+/(prune|adopt|forget|connect|disconnect)|GET /pyswarm/hazards/leave"
 )

@@ -26,6 +26,7 @@ UNTESTED |= {
     "/secrets/create",
     "/configs/create",
     "/pyswarm/restore",
+    "/pyswarm/reconnect",
     "/pyswarm/recovery",
     "/pyswarm/recovery/plan",
 }

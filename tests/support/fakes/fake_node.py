@@ -27,6 +27,7 @@ from pyswarm.daemon.node_api import (
     NotInSwarm,
     NotLocked,
     NotManager,
+    ReconnectRequest,
     RecoveryRequest,
     RestoreRequest,
     SwarmLocked,
@@ -123,6 +124,12 @@ class FakeNode:
 
     async def stored_backups(self, target: str, name: str) -> Sequence[BackupSnapshot]:
         return await read_snapshots(self.cluster.store, target, name, self.restic_cache)
+
+    async def reconnect(self, request: ReconnectRequest) -> list[str]:
+        if self.local.state == "inactive":
+            raise NotInSwarm
+        self.asked.append(request)
+        return []
 
     async def leave(self, force: bool) -> list[str]:
         if self.local.state == "inactive":

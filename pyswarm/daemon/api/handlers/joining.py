@@ -8,7 +8,7 @@ from pyswarm.common import api
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.http.request import flag, node_of
 from pyswarm.daemon.http.response import done
-from pyswarm.daemon.wire.joining import read_join
+from pyswarm.daemon.wire.joining import read_join, read_reconnect
 
 _LONGEST_LIST = 300
 """In bytes."""
@@ -17,6 +17,16 @@ _LONGEST_LIST = 300
 async def join(request: web.Request) -> web.Response:
     await node_of(request).join(read_join(await read_body(request)))
     return done()
+
+
+async def reconnect(request: web.Request) -> web.Response:
+    """Give this node new addresses, and connect it to its cluster again. `RemoteAddrs` lists addresses of managers.
+
+    `AdvertiseAddr`, `ListenAddr` and `DataPathAddr` replace those of `/swarm/join`; an absent key keeps its setting.
+    `Warnings` says if the node has not reached a leader yet.
+    """
+    warnings = await node_of(request).reconnect(read_reconnect(await read_body(request)))
+    return json_response(api.Warnings(Warnings=list(warnings)))
 
 
 async def hazards_of_leaving(request: web.Request) -> web.Response:

@@ -58,7 +58,7 @@ async def pair(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
 
 async def test_exception_in_the_start_is_shown_until_a_retry_succeeds(pair: Pair) -> None:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(member, "own_address", fail)
+        patch.setattr(member, "node_addresses", fail)
         resuming = await pair.restart_worker()
         expected = f"pyswarm cannot start on this node: {TEXT}"
         await eventually("the manager has the reason", lambda: pair.stored.status.message == expected)

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pyswarm.daemon.node import addresses, local
-from pyswarm.daemon.node_api import JoinRequest
+from pyswarm.daemon.node_api import JoinRequest, ReconnectRequest
 from tests.support.servers.local_nodes import LocalNode, local_nodes
 from tests.support.waiting import eventually
 
@@ -74,3 +74,28 @@ async def test_manager_keeps_running_if_its_address_disappears(nodes: list[Local
     following.cancel()
     assert node.api.manager is manager
     assert node.api.status().addr == node.addr.partition(":")[0]
+
+
+@pytest.mark.parametrize("told", [(0, 1, 2), (0,)], ids=["all-addresses", "only-the-first"])
+async def test_managers_that_have_all_moved_find_each_other(
+    nodes: list[LocalNode], monkeypatch: pytest.MonkeyPatch, told: tuple[int, ...]
+) -> None:
+    monkeypatch.setattr(local, "_RECONNECT_SECONDS", 0.1)
+    await nodes[0].init()
+    for node in nodes[1:]:
+        await node.join_as_manager(nodes[0])
+    for node in nodes:
+        await node.stop()
+        node.addr = node.addr.replace("127.0.0.", "127.0.1.")
+    for node in nodes:
+        node.start()
+        await node.api.resume()
+        request = ReconnectRequest(tuple(nodes[number].addr for number in told), advertise_addr=node.addr)
+        await node.api.reconnect(request)
+
+    def has_moved(node: LocalNode) -> bool:
+        members = node.api.manager.members if node.api.manager is not None else ()
+        reached = {member.addr for member in members if member.reachable}
+        return node.api.connected and reached == {other.addr for other in nodes}
+
+    await eventually("all managers have the new addresses", lambda: all(map(has_moved, nodes)))

@@ -4,9 +4,11 @@ import re
 from typing import NamedTuple
 
 from core.docker.images import DEFAULT_TAG, HAPROXY_VERSION, reference_of
-from core.model import Image, ImageSpec, Service, UpdateState
+from core.docker.oci import architecture_name
+from core.model import Availability, Image, ImageSpec, Node, Service, UpdateState
 from manager.images.catalog import add_image, tag_image
 from manager.images.holders import copies_of, copying
+from manager.queries.nodes import is_lost
 from manager.queries.tasks import counts_as_running
 from manager.routing.settings import change_router, router_of
 from manager.state.store import Transaction, View
@@ -70,6 +72,28 @@ def lacks_image(view: View) -> bool:
         return False
     image = default_image(view)
     return image is None or not (copies_of(view, image) or copying(view, image))
+
+
+def needs_architecture_of(view: View, leader_id: str) -> bool:
+    """Return whether no node can run the default image, but some could run an image of the leader's architecture.
+
+    This happens when a cluster moves to other servers. A failed image is not tried again.
+    """
+    image, leader = failed_image(view) or default_image(view), view.node(leader_id)
+    if image is None or leader is None or router_of(view).spec.image:
+        return False
+    current, own = build_of(image).architecture, _architecture_of(leader)
+    return own not in ("", current) and not _has_node_with(view, current) and _has_node_with(view, own)
+
+
+def _has_node_with(view: View, architecture: str) -> bool:
+    """Return whether a node of this architecture may run tasks, or keep its own."""
+    nodes = (node for node in view.nodes() if node.spec.availability is not Availability.DRAIN and not is_lost(node))
+    return architecture in map(_architecture_of, nodes)
+
+
+def _architecture_of(node: Node) -> str:
+    return architecture_name(node.description.platform.architecture) if node.description is not None else ""
 
 
 def is_upgrade(view: View, build: Build) -> bool:

@@ -1,4 +1,4 @@
-"""The leader's loop that makes the router's default image, and makes it again if it is lost or outdated."""
+"""The leader's loop that makes the router's default image, and makes it again if it is lost, outdated or unusable."""
 
 import asyncio
 import os
@@ -13,13 +13,21 @@ from core.ids import new_id
 from core.logs import logger
 from core.model import Gateway, Image, Node, Router, Service
 from core.settings.service import settings_of
-from manager.images.holders import is_candidate, is_up
+from manager.images.holders import is_candidate
 from manager.images.manifests import LocalBlobs, read_image
+from manager.queries.nodes import node_changed
 from manager.routing.haproxy_files import HostProxy, find_haproxy, image_blobs
-from manager.routing.image import IMAGE_NAME, is_upgrade, lacks_image, set_default_image
+from manager.routing.image import (
+    IMAGE_NAME,
+    default_image,
+    is_upgrade,
+    lacks_image,
+    needs_architecture_of,
+    set_default_image,
+)
 from manager.routing.settings import change_router, router_of, router_user
 from manager.state.replicator import Replicator
-from manager.state.store import Commit, Event, EventKind, Store
+from manager.state.store import Commit, Event, Store
 
 UPGRADE_INTERVAL = 600.0
 """Seconds between checks whether the host's packages were updated."""
@@ -66,7 +74,7 @@ class RouterImageMaker:
                 changed.clear()
                 if is_due := now() >= upgrade_at:
                     upgrade_at = now() + UPGRADE_INTERVAL
-                is_lacking = lacks_image(self._store)
+                is_lacking = lacks_image(self._store) or needs_architecture_of(self._store, self._blobs.node_id)
                 if is_lacking and router_user(self._store):
                     if self._is_ready():
                         await self._provide()
@@ -86,9 +94,8 @@ class RouterImageMaker:
         item = event.object
         if isinstance(item, Service):
             return bool(settings_of(item.spec).routes)
-        if isinstance(item, Node):  # it may have had the last copy
-            is_lost = event.kind is EventKind.DELETE or not is_up(item)
-            return is_lost and bool(self._store.find(Image, "node", item.id))
+        if isinstance(item, Node):  # it may have had the last copy, or have been the last one that can run the image
+            return node_changed(event) and default_image(self._store) is not None
         return isinstance(item, Router | Image | Gateway)
 
     def _is_ready(self) -> bool:

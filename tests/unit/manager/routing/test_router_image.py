@@ -9,17 +9,18 @@ import tarfile
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from core.errors import FailedPrecondition
 from core.levels import LEVEL
-from core.model import Image, RouterSpec
+from core.model import Availability, Image, NodeState, Platform, RouterSpec, Silence
 from manager.images.usage import last_copies_on
 from manager.routing import image_maker
 from manager.routing.haproxy_files import find_haproxy, image_blobs
-from manager.routing.image import Build, build_of, default_image, is_upgrade
+from manager.routing.image import Build, build_of, default_image, is_upgrade, needs_architecture_of
 from manager.routing.image_maker import RouterImageMaker
 from manager.routing.router_keeper import problem_of
 from manager.routing.settings import change_router, router_of, router_service
@@ -87,6 +88,36 @@ def test_image_does_not_keep_its_only_holder_in_the_cluster() -> None:
     assert last_copies_on(cluster.store, "node-0") == []
 
 
+ARM = Platform("aarch64", "linux")
+
+
+def mixed_cluster() -> RouterCluster:
+    """Return a cluster with an image for amd64, in which only node-0 has this architecture."""
+    cluster = RouterCluster(3).with_route()
+    for node_id in ("node-1", "node-2"):
+        cluster.change_node(node_id, description=replace(cluster.node(node_id).description, platform=ARM))
+    return cluster
+
+
+@pytest.mark.parametrize(
+    ("availability", "replaces"),
+    [(Availability.ACTIVE, False), (Availability.PAUSE, False), (Availability.DRAIN, True)],
+)
+def test_image_changes_its_architecture_only_if_no_node_can_run_it(availability: Availability, replaces: bool) -> None:
+    cluster = mixed_cluster()
+    cluster.change_node("node-0", spec=replace(cluster.node("node-0").spec, availability=availability))
+    assert needs_architecture_of(cluster.store, "node-1") is replaces
+    assert not needs_architecture_of(cluster.store, "node-0")
+
+
+@pytest.mark.parametrize(("silence", "replaces"), [(Silence.SHORT, False), (Silence.LONG, True)])
+def test_image_keeps_its_architecture_during_the_grace_period(silence: Silence, replaces: bool) -> None:
+    cluster = mixed_cluster()
+    status = replace(cluster.node("node-0").status, state=NodeState.DOWN, silence=silence, down_since=cluster.now)
+    cluster.change_node("node-0", status=status)
+    assert needs_architecture_of(cluster.store, "node-1") is replaces
+
+
 @asynccontextmanager
 async def leading(folder: Path) -> AsyncIterator[tuple[MemoryCluster, RouterImageMaker]]:
     """Yield a cluster whose leader looks for HAProxy in `folder`."""
@@ -120,6 +151,22 @@ async def test_image_is_made_for_a_route_and_again_after_a_loss(tmp_path: Path, 
         install(tmp_path, "2.6.1")
         await cluster.write(lambda tx: tx.change(default_image(tx), holders=()))
         await eventually("another image", lambda: running_version(cluster) == "2.6.1")
+
+
+async def test_leader_makes_an_image_for_its_architecture_after_a_move_to_it(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(image_maker, "RETRY_DELAY", 0.01)
+    install(tmp_path, "3.0.1")
+    async with leading(tmp_path) as (cluster, _):
+        await cluster.control.create_service(routed("web"), b"web")
+        await eventually("the router", lambda: running_version(cluster) == "3.0.1")
+        await asyncio.sleep(0.1)  # the maker now waits for a change
+        install(tmp_path, "2.6.1")
+        monkeypatch.setattr(os, "uname", partial(os.uname_result, (*os.uname()[:-1], ARM.architecture)))
+        (node,) = cluster.store.nodes()
+        description = replace(node.description, platform=ARM)
+        await cluster.write(lambda tx: tx.change(tx.node(node.id), description=description))
+        await eventually("another image", lambda: running_version(cluster) == "2.6.1")
+        assert build_of(default_image(cluster.store)).architecture == "arm64"
 
 
 async def test_image_follows_updates_of_the_package_and_the_command(tmp_path: Path, monkeypatch) -> None:

@@ -2,7 +2,7 @@
 
 import re
 import sys
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from contextlib import ExitStack
 from functools import cache, partial
 from pathlib import Path
@@ -18,7 +18,7 @@ from pyswarm.cli.cluster.options import (
     data_path_option,
     executor_option,
     listen_option,
-    package_option,
+    packages_option,
 )
 from pyswarm.cli.context import select_context
 from pyswarm.cli.output.printing import print_text
@@ -27,7 +27,7 @@ from pyswarm.cli.parsing.host import context_name, has_host_flag
 from pyswarm.cli.parsing.options import PERIOD, Choice
 from pyswarm.client.connection import Client
 from pyswarm.client.contexts import Context, Contexts, checked_name
-from pyswarm.client.hosts.install import read_package
+from pyswarm.client.hosts.install import package_for, read_package
 from pyswarm.client.hosts.membership import NewNode
 from pyswarm.client.hosts.shell import root_shell
 from pyswarm.client.ssh.address import SshAddress, parse_address
@@ -40,7 +40,7 @@ def init_through_ssh(ctx: click.Context, host: str, package: Path | None, name: 
     address = parse_address(host)
     name = name_of_context(ctx, address, name)
     with ExitStack() as logins:
-        (node,) = log_in(logins, [address], package, ctx.params["executor"])
+        (node,) = log_in(logins, [address], [package] if package else [], ctx.params["executor"])
         flags = _given_flags(ctx, but=("ssh", "package", "context_name"))
         is_new = node.init(flags, ctx.params["data_path_port"], ctx.params["force_new_cluster"])
         if is_new and ctx.params["autolock"]:
@@ -82,36 +82,39 @@ def name_of_context(ctx: click.Context, address: SshAddress, wanted: str | None)
 )
 @click.argument("hosts", metavar="[USER@]HOST[:PORT]...", nargs=-1, required=True)
 @click.option("--role", type=Choice(["worker", "manager"]), default="worker", show_default=True)
-@package_option
+@packages_option
 @advertise_option
 @listen_option
 @data_path_option
 @availability_option
 @executor_option
 @click.pass_context
-def add(ctx: click.Context, /, hosts: tuple[str, ...], role: str, package: Path | None, **_: str) -> None:
+def add(ctx: click.Context, /, hosts: tuple[str, ...], role: str, packages: tuple[Path, ...], **_: str) -> None:
     client: Client = ctx.obj
     addresses = list(dict.fromkeys(map(parse_address, hosts)))
     client.get("/swarm")  # only a manager can add nodes
     with ExitStack() as logins:
-        nodes = log_in(logins, addresses, package, ctx.params["executor"])
+        nodes = log_in(logins, addresses, packages, ctx.params["executor"])
         for node in nodes:
             node.check_may_join(client, role)
         for node in nodes:
-            node.join(client, role, _given_flags(ctx, but=("hosts", "role", "package")))
+            node.join(client, role, _given_flags(ctx, but=("hosts", "role", "packages")))
             name = context_name(ctx) if role == "manager" and client.is_remote else ""
             if name and node.let_user_open_socket() and Contexts().add_host(name, node.address):
                 _report(f"{node.address.host}: added to the context {name}")
             click.echo(node.address.host)
 
 
-def log_in(logins: ExitStack, addresses: list[SshAddress], package: Path | None, executor: str | None) -> list[NewNode]:
+def log_in(
+    logins: ExitStack, addresses: list[SshAddress], packages: Sequence[Path], executor: str | None
+) -> list[NewNode]:
     """Log in to all hosts, so that prompts and failed logins come before any change."""
-    content = None if package is None else read_package(package)
+    contents = list(map(read_package, packages))
     nodes = []
     for address in addresses:
         _report(f"{address.host}: logging in")
-        nodes.append(NewNode(logins.enter_context(root_shell(address, ask_password)), content, _report, executor))
+        shell = logins.enter_context(root_shell(address, ask_password))
+        nodes.append(NewNode(shell, package_for(shell, contents), _report, executor))
     return nodes
 
 

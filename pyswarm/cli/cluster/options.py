@@ -44,3 +44,12 @@ package_option = click.option(
     help="Install this Debian package of pyswarm through SSH (default: this command's own version, with libraries from "
     "PyPI).",
 )
+packages_option = click.option(
+    "--package",
+    "packages",
+    type=click.Path(path_type=Path),
+    metavar="FILE",
+    multiple=True,
+    help="Install this Debian package of pyswarm through SSH (default: this command's own version, with libraries from "
+    "PyPI). Repeat it for hosts of several architectures.",
+)

@@ -100,7 +100,7 @@ def recover(
     address = parse_address(ssh)
     name = name_of_context(ctx, address, context_name)
     with ExitStack() as logins:
-        (node,) = log_in(logins, [address], package, executor)
+        (node,) = log_in(logins, [address], [package] if package else [], executor)
         node.start_daemon()
         request["AdvertiseAddr"] = advertise_addr or node.address_to_advertise()
     with closing(Client(str(address))) as client:

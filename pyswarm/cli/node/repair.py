@@ -10,7 +10,7 @@ from pyswarm.cli.cluster.hosts import ask_password
 from pyswarm.cli.cluster.options import package_option
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.parsing.commands import command
-from pyswarm.client.hosts.install import check_upgradable, read_package
+from pyswarm.client.hosts.install import check_upgradable, package_for, read_package
 from pyswarm.client.hosts.node_host import NodeHost
 from pyswarm.client.retry import wait_until
 from pyswarm.client.ssh.address import parse_address
@@ -25,12 +25,13 @@ from pyswarm.client.ssh.address import parse_address
 @package_option
 def repair(login: str, package: Path | None) -> None:
     address = parse_address(login)
-    content = None if package is None else read_package(package)
+    contents = [read_package(package)] if package else []
     version = installed_version("pyswarm-orchestrator")
     with closing(NodeHost(address, ask_password)) as host:
         if running := host.version():
             print_text(f"{address.host} runs pyswarm {running}, so nothing was changed.")
         else:
+            content = package_for(host.shell, contents)
             check_upgradable(host.shell, content, version)
             print_text(f"{address.host}: installing pyswarm {version}", err=True)
             host.upgrade(content)

@@ -17,7 +17,7 @@ from core.settings import quorum
 from core.settings.routes import ROUTER_NAME
 from core.settings.volumes import Policy
 from core.versions import FORMER_AVAILABILITY, FORMER_HEARTBEAT, order_of
-from pyswarm.cli.cluster.options import package_option
+from pyswarm.cli.cluster.options import packages_option
 from pyswarm.cli.node.change import read_node, update_node, wait_until_empty
 from pyswarm.cli.node.logins import Logins, hostname
 from pyswarm.cli.output.printing import confirm, print_text
@@ -27,7 +27,7 @@ from pyswarm.cli.service.rebalance import rebalance
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import OperationFailed
 from pyswarm.client.hazards import hazards_of
-from pyswarm.client.hosts.install import check_upgradable, read_package
+from pyswarm.client.hosts.install import check_upgradable, package_for, read_package
 from pyswarm.client.hosts.node_host import NodeHost
 from pyswarm.client.paths import stored_paths
 from pyswarm.client.retry import wait_until
@@ -60,18 +60,24 @@ _HOW_TO_NAME = (
     help="The least time between a drain and its reboot, in which a load balancer notices the drain. "
     "Only for several nodes with routes (default 1m).",
 )
-@package_option
+@packages_option
 @click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation before reboots.")
 @click.pass_context
 def upgrade(
-    ctx: click.Context, /, hosts: tuple[str, ...], reboot: bool, reboot_delay: int, package: Path | None, yes: bool
+    ctx: click.Context,
+    /,
+    hosts: tuple[str, ...],
+    reboot: bool,
+    reboot_delay: int,
+    packages: tuple[Path, ...],
+    yes: bool,
 ) -> None:
     client: Client = ctx.obj
-    content = None if package is None else read_package(package)
+    contents = list(map(read_package, packages))
     addresses = list(map(parse_address, hosts))
     if reboot and not client.is_remote:
         raise click.UsageError("--reboot would end this command: run it on another machine, with a context or --host")
-    run = _Upgrade(ctx, client, installed_version("pyswarm-orchestrator"), content, reboot, reboot_delay / SECOND)
+    run = _Upgrade(ctx, client, installed_version("pyswarm-orchestrator"), contents, reboot, reboot_delay / SECOND)
     with ExitStack() as stack:
         logins = Logins(client, stack)
         nodes = client.get("/nodes")
@@ -158,6 +164,7 @@ class _Step:
     host: NodeHost
     running: str
     is_outdated: bool
+    package: bytes | None = None
 
 
 @dataclass(frozen=True)
@@ -165,7 +172,7 @@ class _Upgrade:
     ctx: click.Context
     client: Client
     version: str
-    package: bytes | None
+    packages: Sequence[bytes]
     reboots: bool
     reboot_delay: float
     """In seconds."""
@@ -178,9 +185,11 @@ class _Upgrade:
                 f"{hostname(node)} runs pyswarm {running}, which is newer than this command's {self.version}, and a "
                 "node cannot return to an older version: upgrade this command first"
             )
-        if running != self.version:
-            check_upgradable(host.shell, self.package, self.version)
-        return _Step(node, host, running, running != self.version)
+        if running == self.version:
+            return _Step(node, host, running, is_outdated=False)
+        package = package_for(host.shell, self.packages)
+        check_upgradable(host.shell, package, self.version)
+        return _Step(node, host, running, is_outdated=True, package=package)
 
     def apply(self, step: _Step) -> None:
         name = hostname(step.node)
@@ -200,7 +209,7 @@ class _Upgrade:
         if step.is_outdated:
             report(f"upgrading from {step.running or 'an unknown version'} to {self.version}")
             key = self._unlock_key()
-            host.upgrade(self.package)
+            host.upgrade(step.package)
             self._wait_for(step, key)
         if self.reboots:
             wait_until("the node cannot be drained", partial(self._why_no_drain, node_id), timeout=60)

@@ -1,7 +1,7 @@
 """Installs pyswarm and its executor's programs on a host with apt and systemd. Each step can be repeated."""
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -67,11 +67,12 @@ test "$(dpkg-query -Wf '${db:Status-Status} ${Version}' pyswarm 2>/dev/null)" = 
 """
 _CONTROL_BYTES = 1 << 16
 """A package's description is within this many bytes of its start."""
-_PACKAGE = """
-given=$(dpkg-deb -f pyswarm.deb Architecture) needed=$(dpkg --print-architecture)
-test "$given" = "$needed" || fail "the package is for $given, but this host needs $needed: leave out --package"
-apt_install ./pyswarm.deb
+_HOST_ARCHITECTURE = """
+command -v dpkg >/dev/null || fail "this host has no dpkg for a Debian package: leave out --package"
+dpkg --print-architecture
 """
+_PACKAGE_ARCHITECTURE = "dpkg-deb -f pyswarm.deb Architecture\n"
+_PACKAGE = "apt_install ./pyswarm.deb\n"
 # The Debian package replaces this layout (scripts/debian/postinst). The link comes last: it marks a whole installation.
 _FILES = f"""
 home=/opt/pyswarm
@@ -132,6 +133,23 @@ def read_package(file: Path) -> bytes:
     raise InvalidArgument(f"{file} is not a Debian package: build one with scripts/package, or leave out --package")
 
 
+def package_for(shell: RootShell, packages: Sequence[bytes]) -> bytes | None:
+    """Return the package for the host's architecture, or None without packages. Raises PyswarmError if none fits."""
+    if not packages:
+        return None
+    needed = _run(shell, _HOST_ARCHITECTURE).split()[-1]
+    by_architecture = {}
+    for package in packages:  # the host reads them, because this machine may lack their decompressor
+        output = _run(shell, _RECEIVE_PACKAGE + _PACKAGE_ARCHITECTURE, input=package[:_CONTROL_BYTES])
+        by_architecture[output.split()[-1]] = package
+    if needed not in by_architecture:
+        raise FailedPrecondition(
+            f"{shell.address.host} needs pyswarm's package for {needed}, but you gave only that for "
+            f"{' and '.join(by_architecture)}: give one --package for each architecture of the hosts"
+        )
+    return by_architecture[needed]
+
+
 def install(shell: RootShell, facts: Facts, package: bytes | None, executor: str | None, report: Report) -> None:
     """Install what the host lacks. Without `package`, a host that has no pyswarm gets this client's own files."""
     wheel = own_wheel() if package is None and "pyswarm" not in facts.has else None
@@ -177,5 +195,5 @@ def require_package(shell: RootShell, package: bytes | None) -> None:
         _run(shell, _RECEIVE_PACKAGE + _REQUIRE_PACKAGE, input=package[:_CONTROL_BYTES])
 
 
-def _run(shell: RootShell, script: str, *arguments: str, input: bytes = b"") -> None:
-    shell.output("sh", "-c", _PREAMBLE + script, "install", *arguments, input=input)
+def _run(shell: RootShell, script: str, *arguments: str, input: bytes = b"") -> str:
+    return shell.output("sh", "-c", _PREAMBLE + script, "install", *arguments, input=input)

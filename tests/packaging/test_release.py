@@ -12,6 +12,7 @@ import pytest
 from pyswarm.tools.dev.image import built_from_busybox
 from tests.packaging.checkout import ROOT, copy_checkout
 from tests.support.lab.cluster import fetch
+from tests.support.system.debian_machine import install_arm64_binutils
 from tests.support.system.new_machines import laptop, machines
 
 __all__ = ["laptop", "machines"]
@@ -49,17 +50,30 @@ def clone(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def released(clone: Path) -> Path:
+    install_arm64_binutils()
     subprocess.run([clone / "scripts/release"], env=ENVIRONMENT, check=True)
     return clone / "dist/release"
 
 
 @pytest.mark.nightly
 @pytest.mark.timeout(900)
-def test_checksums_cover_the_wheel_the_source_archive_and_the_package(released: Path) -> None:
+def test_checksums_cover_the_wheel_the_source_archive_and_the_packages(released: Path) -> None:
     checked = subprocess.check_output(["sha256sum", "--check", "SHA256SUMS"], cwd=released, text=True)
     names = [line.removesuffix(": OK") for line in checked.splitlines()]
     assert sorted([*names, "SHA256SUMS"]) == sorted(file.name for file in released.iterdir())
-    assert sorted(Path(name).suffix for name in names) == [".deb", ".gz", ".whl"]
+    assert sorted(Path(name).suffix for name in names) == [".deb", ".deb", ".gz", ".whl"]
+
+
+@pytest.mark.nightly
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize(("architecture", "machine"), [("amd64", 62), ("arm64", 183)])
+def test_package_has_only_libraries_of_its_architecture(released, tmp_path, architecture, machine) -> None:
+    """`machine` is the number of the architecture in the header of an ELF file."""
+    (package,) = released.glob(f"*_{architecture}.deb")
+    assert subprocess.check_output(["dpkg-deb", "-f", package, "Architecture"], text=True) == f"{architecture}\n"
+    subprocess.run(["dpkg-deb", "-x", package, tmp_path], check=True)
+    assert {int.from_bytes(file.read_bytes()[18:20], "little") for file in tmp_path.rglob("*.so")} == {machine}
+    assert (tmp_path / "usr/share/man/man1/pyswarm.1.gz").exists()
 
 
 @pytest.mark.lab

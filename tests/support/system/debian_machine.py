@@ -9,6 +9,7 @@ from pathlib import Path
 from pyswarm.tools.dev.cgroups import HostCgroup
 from tests.support.lab.cluster import CONFIG
 from tests.support.lab.images import build_images
+from tests.support.system.apt import install
 from tests.support.system.cgroups import occupy_controllers
 from tests.support.system.debian_13 import debian_13_system
 from tests.support.waiting import wait_for
@@ -58,9 +59,15 @@ exec env -i container=other PATH=/usr/sbin:/usr/bin /sbin/init
 """
 
 
-def build_package() -> Path:
-    """Build pyswarm's Debian package, and return its path."""
-    project, environment = RECIPE.parents[1], os.environ | {"PYSWARM_VENV": sys.prefix}
+def install_arm64_binutils() -> None:
+    """Install what scripts/package needs for arm64."""
+    install("aarch64-linux-gnu-strip", "binutils-aarch64-linux-gnu")
+
+
+def build_package(architecture: str = "") -> Path:
+    """Build pyswarm's Debian package, by default for this machine's architecture, and return its path."""
+    project = RECIPE.parents[1]
+    environment = os.environ | {"PYSWARM_VENV": sys.prefix, "PYSWARM_ARCHITECTURE": architecture}
     built = subprocess.run([project / "scripts/package"], env=environment, stdout=subprocess.PIPE, check=True)
     return project / built.stdout.decode().strip()
 

@@ -3,8 +3,10 @@
 isort:skip_file
 The certificate authority. The server, not the request, chooses the name and role in a certificate."""
 
+from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
+from google.protobuf.internal import containers as _containers
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -65,24 +67,58 @@ class IssueCertificateRequest(_message.Message):
     TOKEN_FIELD_NUMBER: _builtins.int
     CSR_FIELD_NUMBER: _builtins.int
     AVAILABILITY_FIELD_NUMBER: _builtins.int
+    ADDRESSES_FIELD_NUMBER: _builtins.int
     token: _builtins.str
     csr: _builtins.bytes
     """PEM; the server uses only its public key"""
     availability: _builtins.int
+    @_builtins.property
+    def addresses(self) -> Global___JoiningAddresses:
+        """absent from versions before 0.7.0"""
+
     def __init__(
         self,
         *,
         token: _builtins.str = ...,
         csr: _builtins.bytes = ...,
         availability: _builtins.int = ...,
+        addresses: Global___JoiningAddresses | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["availability", b"availability", "csr", b"csr", "token", b"token"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "availability", b"availability", "csr", b"csr", "token", b"token"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___IssueCertificateRequest: _TypeAlias = IssueCertificateRequest  # noqa: Y015
+
+@_typing.final
+class JoiningAddresses(_message.Message):
+    """The leader refuses a node that could not work with these addresses."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    DATA_PATH_FIELD_NUMBER: _builtins.int
+    OF_HOST_FIELD_NUMBER: _builtins.int
+    data_path: _builtins.str
+    """where other nodes would send the packets of networks"""
+    @_builtins.property
+    def of_host(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the addresses of the node's own interfaces"""
+
+    def __init__(
+        self,
+        *,
+        data_path: _builtins.str = ...,
+        of_host: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_path", b"data_path", "of_host", b"of_host"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___JoiningAddresses: _TypeAlias = JoiningAddresses  # noqa: Y015
 
 @_typing.final
 class RenewCertificateRequest(_message.Message):

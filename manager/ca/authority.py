@@ -13,6 +13,7 @@ from core.transport.rpc import error_of
 from identity.credentials import Credentials
 from identity.model import MANAGER_NAME
 from manager.ca.signing import Issued, admit, parse_availability, reissue, renew
+from manager.queries.node_addresses import check_joining
 from manager.state.replicator import Replicator
 from manager.state.store import Transaction, View
 from proto import ca_pb2 as pb
@@ -71,9 +72,14 @@ class Authority:
         """Admit a new node. Raises NotLeader on a follower, and the errors of `admit` and of the replicator."""
         availability = parse_availability(request.availability)
         node_id = self._ids()
-        return await self._issue_in_transaction(
-            lambda tx: admit(tx, request.token, request.csr, availability, node_id, self._clock.now())
-        )
+
+        def decide(tx: Transaction) -> Issued:
+            issued = admit(tx, request.token, request.csr, availability, node_id, self._clock.now())
+            if request.HasField("addresses"):  # after the check of the token, because the errors name other nodes
+                check_joining(tx, request.addresses.data_path, request.addresses.of_host)
+            return issued
+
+        return await self._issue_in_transaction(decide)
 
     async def renew(self, node_id: str, csr: bytes) -> pb.IssueCertificateResponse:
         """Renew the certificate of the node `node_id`. Raises NotLeader on a follower."""

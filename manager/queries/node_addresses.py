@@ -1,10 +1,13 @@
-"""Finds the nodes whose addresses do not suit the rest of the cluster. Other nodes skip them in their networks."""
+"""Finds the nodes whose addresses do not suit the rest of the cluster. They cannot join, and members are skipped."""
 
 from collections import Counter
+from collections.abc import Sequence
 
+from core.errors import FailedPrecondition
 from core.model import Node, NodeState, Role
 from core.model.node_addresses import can_send, kind_of
 from core.settings.network_options import is_encrypted
+from manager.queries.nodes import hostname_of
 from manager.state.store import View
 
 
@@ -33,3 +36,38 @@ def mismatch(address: str, usual: str, is_all_encrypted: bool) -> str:
     if kind is None:
         return f"its address {address} is not the IP address of one host"
     return f"its address {address} is {kind}, but the cluster uses addresses like {usual}"
+
+
+def check_joining(view: View, data_path: str, of_host: Sequence[str]) -> None:
+    """Raise FailedPrecondition if a new node cannot work with the address `data_path`.
+
+    `of_host` has addresses of its interfaces: one of each IP version, and `data_path` unless a NAT has this address.
+    """
+    usual = usual_address(view)
+    managers = [node for node in view.nodes() if node.role is Role.MANAGER and node.status.state is NodeState.READY]
+    if reason := mismatch(data_path, usual, encrypts_all(view)):
+        raise FailedPrecondition(f"this node cannot join: {reason}. {_remedy(usual, of_host)}")
+    if (kind := kind_of(data_path)) is not None and kind.is_loopback:
+        return  # all nodes run on one machine
+    needed = {kind_of(node.status.addr) for node in managers}
+    if needed and None not in needed and needed.isdisjoint(map(kind_of, (data_path, *of_host))):
+        addr = managers[0].status.addr
+        raise FailedPrecondition(
+            f"this node cannot join: it could not reach the manager at {addr}. {_remedy(addr, ())}"
+        )
+    for node in managers:
+        if data_path == data_path_of(node) and data_path not in of_host:
+            raise FailedPrecondition(
+                f"this node cannot join: {data_path} is the address of the manager {hostname_of(node)}. "
+                "--advertise-addr and --data-path-addr take an address of the joining node itself"
+            )
+
+
+def _remedy(usual: str, of_host: Sequence[str]) -> str:
+    """Return what to do for a new node whose address is not of the kind of `usual`."""
+    kind = kind_of(usual)
+    if kind is not None and kind.is_loopback:
+        return "Run `pyswarm reconnect --advertise-addr ADDR` on the manager, with an address that other machines reach"
+    if own := next((address for address in of_host if kind_of(address) == kind), ""):
+        return f"Join with `--advertise-addr {own}`, and give no other kind of address as --data-path-addr"
+    return f"Give this machine {kind or 'an IP address'}, as through a VPN, and join with it as --advertise-addr"

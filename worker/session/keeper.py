@@ -90,8 +90,8 @@ class SessionKeeper:
         reasons = "".join(f"\n  {addr}: {reason}" for addr, reason in sorted(self._failures.items()))
         return (
             f"this node has not reached a leader {since}, so its tasks may be outdated: run `pyswarm node ls` on a "
-            "manager to see whether it still belongs to the cluster. If the only manager has a new address, run "
-            f"`pyswarm join` here with that address{reasons}"
+            "manager to see whether it still belongs to the cluster. If the managers have new addresses, run "
+            f"`pyswarm reconnect` here with these addresses{reasons}"
         )
 
     def welcomed(self) -> None:

@@ -69,11 +69,13 @@ async def join(
     timeout: float = TIMEOUT,
     timeout_factor: int = 1,
     check_port: Callable[[int], None] = lambda _: None,
+    own_addresses: pb.JoiningAddresses | None = None,
 ) -> Credentials:
     """Return the credentials of a new node, issued by the first of `managers` (host:port) that answers.
 
     `clock` is the wall clock. `timeout` is the time limit for each manager in seconds. `timeout_factor`
     multiplies all time limits. `check_port` gets the cluster's UDP port (0 if unknown), and may refuse the join.
+    The leader refuses unsuitable `own_addresses` with FailedPrecondition.
 
     Raises InvalidArgument for a malformed token or address, and PermissionDenied for a rotated token or the token of
     another cluster. Raises FailedPrecondition if the clocks differ too much, and Unavailable or DeadlineExceeded if no
@@ -83,16 +85,13 @@ async def join(
     addresses = [bootstrap_address(manager) for manager in managers]
     if not addresses:
         raise InvalidArgument("no manager to join was given: add its address as host:port")
+    request = pb.IssueCertificateRequest(token=token.strip(), availability=availability, addresses=own_addresses)
     for address in addresses[:-1]:
         try:
-            return await _join_at(
-                address, token.strip(), parsed, availability, clock, timeout, timeout_factor, check_port
-            )
+            return await _join_at(address, request, parsed, clock, timeout, timeout_factor, check_port)
         except (Unavailable, DeadlineExceeded):
             continue
-    return await _join_at(
-        addresses[-1], token.strip(), parsed, availability, clock, timeout, timeout_factor, check_port
-    )
+    return await _join_at(addresses[-1], request, parsed, clock, timeout, timeout_factor, check_port)
 
 
 async def withdraw(managers: Sequence[str], credentials: Credentials) -> None:
@@ -124,9 +123,8 @@ async def _remove_node(manager: str, credentials: Credentials) -> None:
 
 async def _join_at(
     address: str,
-    token: str,
+    request: pb.IssueCertificateRequest,
     parsed: JoinToken,
-    availability: Availability,
     clock: Clock,
     timeout: float,
     timeout_factor: int,
@@ -141,7 +139,7 @@ async def _join_at(
             _check_root(address, root, parsed)
             await check_certificate_chain(address, root)
             check_port(response.data_path_port)
-            return await _request_certificate(address, root, token, availability, unavailable, timeout_factor)
+            return await _request_certificate(address, root, request, unavailable, timeout_factor)
     except TimeoutError:
         if unavailable:
             raise unavailable[-1] from None
@@ -291,14 +289,12 @@ async def _read_certificate(address: str) -> bytes:
 async def _request_certificate(
     address: str,
     root: bytes,
-    token: str,
-    availability: Availability,
+    request: pb.IssueCertificateRequest,
     unavailable: list[Unavailable],
     timeout_factor: int,
 ) -> Credentials:
     """Request a certificate. Repeat the request after each Unavailable error, and append the error to `unavailable`."""
-    key, csr = new_key_and_csr()
-    request = pb.IssueCertificateRequest(token=token, csr=csr, availability=availability)
+    key, request.csr = new_key_and_csr()
 
     async def issue() -> pb.IssueCertificateResponse:
         try:

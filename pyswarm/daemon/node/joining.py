@@ -5,9 +5,10 @@ from functools import partial
 from core.clock import WallClock
 from core.errors import InvalidArgument
 from identity.credentials import Credentials
+from proto.ca_pb2 import JoiningAddresses
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.node import enrollment
-from pyswarm.daemon.node.addresses import node_addresses, parse_host_port
+from pyswarm.daemon.node.addresses import NodeAddresses, interface_addresses, links_in, node_addresses, parse_host_port
 from pyswarm.daemon.node.beside_swarm import check_cluster_port, with_listen_port
 from pyswarm.daemon.node.engine import engine_info
 from pyswarm.daemon.node.keychain import Keychain, new_keychain
@@ -22,7 +23,7 @@ async def join_cluster(config: DaemonConfig, state: StateDir, request: JoinReque
     engine = await engine_info(config.engine)
     request = with_listen_port(request, engine)
     membership = Membership(request.advertise_addr, request.listen_addr, remotes, request.data_path_addr)
-    node_addresses(config, state, membership)
+    own = _for_the_leader(node_addresses(config, state, membership))
     credentials = await enrollment.join(
         remotes,
         request.join_token,
@@ -30,9 +31,20 @@ async def join_cluster(config: DaemonConfig, state: StateDir, request: JoinReque
         WallClock(),
         timeout_factor=config.timeout_factor,
         check_port=partial(check_cluster_port, engine),
+        own_addresses=own,
     )
     keychain = save_membership(state, membership, credentials)
     return Member(config, state, membership, credentials, keychain)
+
+
+def _for_the_leader(addresses: NodeAddresses) -> JoiningAddresses:
+    """Return what the leader checks. Of a host's many addresses, it needs one of each IP version, and the data path."""
+    data_path = addresses.data_path or addresses.advertised.host
+    interfaces = interface_addresses()
+    on_links = [address for own in links_in(interfaces).values() for address in own]
+    by_version = {":" in address: address for address in reversed(on_links)}
+    is_own = any(data_path in own for own in interfaces.values())
+    return JoiningAddresses(data_path=data_path, of_host=[*by_version.values(), *([data_path] if is_own else [])])
 
 
 def remotes_of(request: JoinRequest) -> tuple[str, ...]:

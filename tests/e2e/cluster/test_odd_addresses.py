@@ -21,6 +21,20 @@ def hosts() -> Iterator[Cluster]:
         yield made
 
 
+@pytest.mark.parametrize("wrong", ["[fd00:7::3]", "127.0.0.1", "manager"])
+def test_join_with_an_unsuitable_address_is_refused_and_leaves_nothing(hosts: Cluster, wrong: str) -> None:
+    manager = hosts.host("m1").address
+    flags = ("--token", hosts.token("worker"), "--advertise-addr", manager if wrong == "manager" else wrong)
+    hosts.start_daemons("w2")
+    output = " ".join(hosts.pyswarm("w2", "join", *flags, manager, check=False).split())
+    advice = (
+        "is the address of the manager m1" if wrong == "manager" else f"--advertise-addr {hosts.host('w2').address}"
+    )
+    assert advice in output
+    assert len(hosts.api("m1").get("/nodes")) == 2
+    assert hosts.api("w2").get("/info")["Swarm"]["LocalNodeState"] == "inactive"
+
+
 def test_member_with_the_other_ip_version_is_named_and_harms_no_other_node(hosts: Cluster) -> None:
     hosts.pyswarm("m1", "network", "create", "back")
     hosts.serve("web", 2, PORT, "m1", "--network", "back", "--constraint", "node.hostname!=w2")

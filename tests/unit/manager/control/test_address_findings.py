@@ -1,13 +1,14 @@
-"""Findings about the addresses of nodes."""
+"""Findings about the addresses of nodes, and the check of a joining node's addresses."""
 
 from dataclasses import replace
 
 import pytest
 
-from core.errors import InvalidArgument
+from core.errors import FailedPrecondition, InvalidArgument
 from core.model import Network, NetworkSpec, Node, NodeState, Role
 from manager.diagnosis import Code
 from manager.diagnosis.cluster import of_objects
+from manager.queries.node_addresses import check_joining
 from manager.state.store.search import lookup
 from tests.support.memory.volume_cluster import VolumeCluster
 
@@ -64,3 +65,37 @@ def test_old_entry_of_a_machine_that_has_joined_again_offers_its_labels():
     assert command() == "pyswarm node rm c"
     with pytest.raises(InvalidArgument, match=r"give one of the ids b \(ready\), c \(down\)"):
         lookup(cluster.store, Node, "db")
+
+
+IPV4 = ("192.0.2.1", "192.0.2.2", "192.0.2.3")
+
+
+@pytest.mark.parametrize(
+    ("members", "is_encrypted", "data_path", "of_host", "advice"),
+    [
+        (IPV4, False, "2001:db8::9", ["2001:db8::9"], "is an IPv6 address.*Give this machine an IPv4 address"),
+        (IPV4, False, "2001:db8::9", ["192.0.2.9", "2001:db8::9"], "Join with `--advertise-addr 192.0.2.9`"),
+        (IPV4, True, "2001:db8::9", ["2001:db8::9"], "could not reach the manager at 192.0.2.1"),
+        (IPV4, False, "127.0.0.1", ["192.0.2.9", "127.0.0.1"], "is a loopback address.*--advertise-addr 192.0.2.9"),
+        (IPV4, False, "192.0.2.1", ["192.0.2.9"], "is the address of the manager a"),
+        (("127.0.0.1",) * 3, False, "192.0.2.9", ["192.0.2.9"], "`pyswarm reconnect .*` on the manager"),
+    ],
+)
+def test_join_that_cannot_work_is_refused(members, is_encrypted: bool, data_path: str, of_host, advice: str):
+    with pytest.raises(FailedPrecondition, match=advice):
+        check_joining(with_addresses(*members, is_encrypted=is_encrypted).store, data_path, of_host)
+
+
+@pytest.mark.parametrize(
+    ("members", "is_encrypted", "data_path", "of_host"),
+    [
+        pytest.param(IPV4, False, "10.0.0.9", ["10.0.0.9"], id="private-address-behind-a-nat"),
+        pytest.param(IPV4, False, "198.51.100.9", ["10.0.0.9"], id="public-address-of-a-nat"),
+        pytest.param(IPV4, False, "192.0.2.3", ["10.0.0.9"], id="nat-of-another-worker"),
+        pytest.param(IPV4, False, "192.0.2.1", ["192.0.2.1"], id="same-private-address-at-another-site"),
+        pytest.param(IPV4, True, "2001:db8::9", ["192.0.2.9", "2001:db8::9"], id="both-versions-in-the-tunnel"),
+        pytest.param(("127.0.0.1",) * 3, False, "127.0.0.1", [], id="one-machine"),
+    ],
+)
+def test_join_that_works_at_least_in_part_is_accepted(members, is_encrypted: bool, data_path: str, of_host):
+    check_joining(with_addresses(*members, is_encrypted=is_encrypted).store, data_path, of_host)

@@ -15,7 +15,7 @@ from core.model import Role
 from identity.files import NodeKeys, save
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.node import bootstrap, local
-from pyswarm.daemon.node.addresses import HostPort
+from pyswarm.daemon.node.addresses import HostPort, NodeAddresses
 from pyswarm.daemon.node.local import LocalNodeApi
 from pyswarm.daemon.node.state import NODE_FILE, Membership, StateDir
 from pyswarm.daemon.node_api import AlreadyInSwarm, InitRequest, JoinRequest, LocalNode, NotInSwarm, NotManager
@@ -30,7 +30,7 @@ class FakeMember:
     def __init__(self, failure: BaseException | None = None, managers: int = 0) -> None:
         self.failure = failure
         self.identity = SimpleNamespace(node_id="n1", role=Role.WORKER)
-        self.address = HostPort("192.0.2.1", 2377)
+        self.addresses = NodeAddresses(HostPort("192.0.2.1", 2377), HostPort("0.0.0.0", 2377), "")
         self.managers = ()
         self.error = self.removal = ""
         self.warnings: tuple[str, ...] = ()

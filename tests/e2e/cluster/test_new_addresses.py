@@ -70,8 +70,9 @@ def test_no_task_ends_when_all_nodes_move(web: Cluster) -> None:
     tell(web, addresses)
     wait_until_served(web, addresses)
 
+    # A node that was down for some seconds keeps its tasks, and their replacements are removed.
+    wait_for("only the first containers run", lambda: {name: web.containers(name) for name in containers} == containers)
     assert {task["ID"] for task in web.running("web")} == tasks
-    assert {host.name: web.containers(host.name) for host in web.hosts} == containers
 
 
 def test_node_follows_its_data_path_address() -> None:

@@ -37,7 +37,7 @@ async def announce(raft: RaftNode, managers: Sequence[str]) -> None:
 
     The others may have moved too, to addresses among `managers` (host:port).
     """
-    while any(member.node_id == raft.own.node_id and member.addr != raft.own.addr for member in raft.members()):
+    while _has_moved(raft):
         found = await raft.locate(managers)
         # A manager that is not in this member's log yet is not found, but can take the report.
         asked = list(found or set(managers) - {raft.own.addr})
@@ -47,6 +47,13 @@ async def announce(raft: RaftNode, managers: Sequence[str]) -> None:
                 await join(raft, asked)
             return
         except (PyswarmError, TimeoutError) as error:
+            if not _has_moved(raft):  # the leader also records the address of a member that connects to it
+                return
             reason = error.message if isinstance(error, PyswarmError) else "no leader answers"
             log.warning("cannot report this manager's new address to the other managers yet", reason=reason)
             await asyncio.sleep(_ANNOUNCE_RETRY)
+
+
+def _has_moved(raft: RaftNode) -> bool:
+    """Return whether the log has another address for this manager."""
+    return any(member.node_id == raft.own.node_id and member.addr != raft.own.addr for member in raft.members())

@@ -12,16 +12,19 @@ from manager.queries.constraints import unmet_by_all
 from manager.queries.finding import Code, Finding, Severity, severity_of_wait
 from manager.queries.nodes import hostname_of, is_silent
 from manager.queries.paths import is_only_place
+from manager.queries.platforms import platform_of, platform_text
 from manager.queries.tasks import (
     example_task,
     host_of,
+    is_eligible,
     is_live,
     is_wanted,
     may_have,
     neighbours,
     newest,
     replicas_of,
-    satisfies,
+    suits_group,
+    suits_images,
     was_placed,
 )
 from manager.queries.update_order import ORDERED
@@ -118,17 +121,47 @@ def _lost_paths(view: View, name: str, live: Sequence[Task]) -> Iterator[Finding
 
 
 def _missing_global_tasks(view: View, service: Service, live: Sequence[Task]) -> Iterator[Finding]:
+    yield from of_platforms(view, service)
     has_run = service.spec.mode.is_job and any(view.tasks_of_service(service.id))
     if has_run:
         return
     nodes = list(view.nodes())
-    if not live and not any(may_have(view, node, service) for node in nodes):
+    if not live and not any(may_have(view, node, service) for node in nodes) and not _lacks_platform(view, service):
         yield _no_eligible_node(view, service)
-    down = [node for node in nodes if node.status.state is NodeState.DOWN and satisfies(node, service.spec.task)]
+    down = [node for node in nodes if node.status.state is NodeState.DOWN and is_eligible(view, node, service)]
     if down:
         names = sorted(map(_hostname_with_message, down))
         listed = shortened(", ".join(names), _LONGEST_LIST)
         yield Finding(Code.NODE, Severity.NOTE, f"{service.spec.name} has no task on nodes that are down: {listed}")
+
+
+def of_platforms(view: View, service: Service) -> Iterator[Finding]:
+    """Yield a finding if a global service's image does not suit all nodes that meet its constraints."""
+    if service.spec.mode not in (ServiceMode.GLOBAL, ServiceMode.GLOBAL_JOB):
+        return
+    if not (skipped := _of_other_platforms(view, service)):
+        return
+    name = service.spec.name
+    platforms = " or ".join(sorted({platform_text(platform_of(node)) for node in skipped}))
+    if _lacks_platform(view, service):
+        message = f"no node can run {name}, because its image is not for {platforms}"
+        remedy = "use an image for this platform, correct the service's `platform`, or add a node that suits it"
+        yield Finding(Code.PLACEMENT, Severity.ERROR, message, remedy)
+    else:
+        names = shortened(", ".join(sorted(map(hostname_of, skipped))), _LONGEST_LIST)
+        yield Finding(Code.PLACEMENT, Severity.NOTE, f"{name} skips {names}, because its image is not for {platforms}")
+
+
+def _of_other_platforms(view: View, service: Service) -> list[Node]:
+    """Return the nodes that meet the service's constraints, but do not suit its images."""
+    known = (node for node in view.nodes() if node.description is not None)
+    return [node for node in known if not suits_images(view, node, service) and suits_group(view, node, service)]
+
+
+def _lacks_platform(view: View, service: Service) -> bool:
+    """Return whether the service's images suit none of the nodes that meet its constraints."""
+    has_node = any(is_eligible(view, node, service) for node in view.nodes())
+    return not has_node and bool(_of_other_platforms(view, service))
 
 
 def _no_eligible_node(view: View, service: Service) -> Finding:

@@ -15,6 +15,7 @@ from manager.queries.tasks import (
     is_dead,
     is_dirty,
     is_live,
+    is_skipped,
     is_wanted,
     may_have,
     new_task,
@@ -148,19 +149,21 @@ class GlobalOrchestrator:
     def _why_unsuitable(self, tx: Transaction, service: Service, node: Node, live: Sequence[Task]) -> StopReason | None:
         if not is_open_to(tx, service.spec.name, node):
             return StopReason.TEAM
-        if not suits_group(tx, node, service) or self._lacks_paths(tx, service, node, live):
+        if not suits_group(tx, node, service):
+            return StopReason.CONSTRAINT
+        needs_new = any(task.status.state < TaskState.ASSIGNED or is_dirty(tx, task, service) for task in live)
+        if needs_new and (self._lacks_paths(tx, service, node) or is_skipped(tx, node, service)):
             return StopReason.CONSTRAINT
         return None
 
-    def _lacks_paths(self, tx: Transaction, service: Service, node: Node, live: Sequence[Task]) -> bool:
-        """Return whether the node needs a new task, but only other nodes have the task's paths. Other tasks stay."""
+    def _lacks_paths(self, tx: Transaction, service: Service, node: Node) -> bool:
+        """Return whether only other nodes have the service's paths."""
         uses = uses_of(tx, service)
         if not is_checked(uses) or admits_all(uses, node):
             return False
         if service.id not in self._has_paths:
             self._has_paths[service.id] = any(admits_all(uses, other) for other in tx.nodes())
-        needs_new = any(task.status.state < TaskState.ASSIGNED or is_dirty(tx, task, service) for task in live)
-        return needs_new and self._has_paths[service.id]
+        return self._has_paths[service.id]
 
     def _fill(self, tx: Transaction, service: Service, node_id: str, tasks: Sequence[Task], now: int) -> None:
         last = tasks[-1] if tasks else None

@@ -40,6 +40,7 @@ from manager.queries.tasks import (
     in_order,
     is_dirty,
     is_live,
+    is_skipped,
     is_unplaceable,
     is_wanted,
     newest,
@@ -482,7 +483,9 @@ def _is_disconnected(node: Node | None) -> bool:
 
 def _accepts(check: SlotCheck, node: Node | None) -> bool:
     """Return whether the node gets a new task of a global service. If not, the orchestrator stops the old one."""
-    return node is not None and is_usable(node) and suits_group(check.tx, node, check.service)
+    if node is None or not is_usable(node):
+        return False
+    return suits_group(check.tx, node, check.service) and not is_skipped(check.tx, node, check.service)
 
 
 def _is_unusable(node: Node | None) -> bool:

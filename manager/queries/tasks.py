@@ -26,6 +26,7 @@ from manager.queries.constraints import matches, parse_constraints
 from manager.queries.ingress_network import lacks_route_address
 from manager.queries.nodes import is_usable, name_of_node
 from manager.queries.paths import admits_all, uses_of
+from manager.queries.platforms import suits_image
 from manager.queries.sidecars import members_of, shares_of, sidecars_of, tasks_beside
 from manager.queries.teams import is_open_to
 from manager.state.store import Event, EventKind, View, slot_of
@@ -162,7 +163,26 @@ def may_have(view: View, node: Node | None, service: Service) -> bool:
     """Return whether the service may start a task on the node."""
     if node is None or not is_usable(node) or not suits_group(view, node, service):
         return False
-    return all(admits_all(uses_of(view, member), node) for member in members_of(view, service))
+    has_paths = all(admits_all(uses_of(view, member), node) for member in members_of(view, service))
+    return has_paths and suits_images(view, node, service)
+
+
+def suits_images(view: View, node: Node, service: Service) -> bool:
+    """Return whether the images of the service and of its sidecars exist for the node's platform."""
+    return all(suits_image(view, node, member.spec.task) for member in members_of(view, service))
+
+
+def is_eligible(view: View, node: Node, service: Service) -> bool:
+    """Return whether the node suits the service's constraints and images, whatever its present state."""
+    return suits_images(view, node, service) and suits_group(view, node, service)
+
+
+def is_skipped(view: View, node: Node, service: Service) -> bool:
+    """Return whether a global service leaves out the node for its platform.
+
+    If the images suit no node at all, they are a mistake, for which the old tasks must not all stop.
+    """
+    return not suits_images(view, node, service) and any(is_eligible(view, other, service) for other in view.nodes())
 
 
 def suits_group(view: View, node: Node, service: Service) -> bool:

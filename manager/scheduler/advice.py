@@ -13,6 +13,7 @@ from manager.queries.constraints import Constraint, is_engine_label, is_label, l
 from manager.queries.encryption import encryption_problem
 from manager.queries.finding import Remedy
 from manager.queries.nodes import remedy_while_down
+from manager.queries.platforms import platform_text
 from manager.scheduler import unknown_keys
 from manager.scheduler.node_info import NodeInfo
 from manager.scheduler.requirements import IPV6, OVERLAY, Requirements, units
@@ -78,8 +79,8 @@ def on_constraints(wanted: Requirements, node: NodeInfo) -> Iterator[Reason]:
 
 
 def on_platform(wanted: Iterable[Platform], node: NodeInfo) -> Iterator[str]:
-    platforms = " or ".join(_platform(platform) for platform in wanted)
-    yield f"runs {_platform(node.platform)}, the image is for {platforms}: use an image for both platforms"
+    platforms = " or ".join(platform_text(platform) for platform in wanted)
+    yield f"runs {platform_text(node.platform)}, the image is for {platforms}: use an image for both platforms"
 
 
 def on_version(wanted: Requirements, node: NodeInfo) -> Iterator[str]:
@@ -166,7 +167,3 @@ def _promotion(constraint: Constraint, node: NodeInfo) -> str:
 
 def _cpus(nano: int) -> str:
     return f"{max(0, nano) / _CPU:g}"
-
-
-def _platform(platform: Platform) -> str:
-    return f"{platform.os or 'any'}/{platform.architecture or 'any'}"

@@ -4,9 +4,10 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from core.levels import FIRST
-from core.model import Platform, Plugin
+from core.model import Plugin
 from core.words import pluralize
 from manager.queries.constraints import matches
+from manager.queries.platforms import is_among
 from manager.scheduler import advice
 from manager.scheduler.node_info import NodeInfo
 from manager.scheduler.requirements import LOG_PLUGIN, Requirements
@@ -71,15 +72,8 @@ def _has_plugin(node: NodeInfo, wanted: Plugin) -> bool:
     return wanted.name in names or wanted.name + _NEWEST in names
 
 
-def _runs(platforms: Sequence[Platform], node: NodeInfo) -> bool:
-    return not platforms or any(_covers(platform, node.platform) for platform in platforms)
-
-
-def _covers(wanted: Platform, found: Platform) -> bool:
-    """An empty field in `wanted` matches any value."""
-    if not found.os or not found.architecture:
-        return False
-    return wanted.os in ("", found.os) and wanted.architecture in ("", found.architecture)
+def _has_platform(wanted: Requirements, node: NodeInfo) -> bool:
+    return is_among(node.platform, wanted.platforms) and is_among(node.platform, wanted.image_platforms)
 
 
 READY = Filter(
@@ -124,10 +118,10 @@ FILTERS = (
     Filter(
         name="platform",
         concerns=lambda wanted: bool(wanted.platforms or wanted.image_platforms),
-        accepts=lambda wanted, node: _runs(wanted.platforms, node) and _runs(wanted.image_platforms, node),
+        accepts=_has_platform,
         objection="unsupported platform on {nodes}",
         advise=lambda wanted, node: advice.on_platform(
-            wanted.platforms if _runs(wanted.image_platforms, node) else wanted.image_platforms, node
+            wanted.platforms if is_among(node.platform, wanted.image_platforms) else wanted.image_platforms, node
         ),
     ),
     Filter(

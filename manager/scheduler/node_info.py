@@ -12,11 +12,11 @@ from core.model import (
     Node,
     NodeDescription,
     NodeState,
-    Platform,
     Resources,
 )
 from core.settings.engine_needs import is_native
-from manager.scheduler.requirements import Requirements, normal_platform, units
+from manager.queries.platforms import platform_of
+from manager.scheduler.requirements import Requirements, units
 
 _UNDESCRIBED = NodeDescription()
 
@@ -99,7 +99,7 @@ class NodeInfo:
         self.is_native = is_native(description)
         self.engine_features = frozenset(description.engine_features)
         self.network_features = frozenset(description.network_features)
-        self.platform = normal_platform(description.platform) if node.description else Platform()
+        self.platform = platform_of(node)
         self.plugins: dict[str, set[str]] = {}
         for plugin in description.plugins:
             self.plugins.setdefault(plugin.type, set()).add(plugin.name)

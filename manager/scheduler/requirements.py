@@ -3,15 +3,13 @@
 from collections import Counter
 from collections.abc import Hashable, Mapping
 from dataclasses import replace
-from functools import lru_cache
 from typing import NamedTuple
 
-from core.docker.images import images_of, is_cluster_image, without_tag
+from core.docker.images import images_of
 from core.levels import FIRST, LEVEL_0_3, LEVEL_0_4, LEVEL_0_5
 from core.model import (
     Binding,
     GenericResource,
-    Image,
     Mount,
     MountType,
     NetworkSpec,
@@ -22,7 +20,6 @@ from core.model import (
     Protocol,
     PublishMode,
     Resources,
-    RunOptions,
     Task,
     TaskSpec,
 )
@@ -38,6 +35,7 @@ from manager.queries import members
 from manager.queries.constraints import Constraint, parse_constraints
 from manager.queries.encryption import is_encrypted_ingress
 from manager.queries.ingress_network import needs_route_address
+from manager.queries.platforms import image_platforms, spec_platforms
 from manager.queries.teams import team_of
 from manager.state.store import View
 
@@ -48,10 +46,6 @@ FeaturesByNetwork = Mapping[str, tuple[str, ...]]
 INGRESS = "ingress"
 """A further key of FeaturesByNetwork if the ingress network is encrypted. Tasks use it without naming it."""
 _NO_FEATURES: FeaturesByNetwork = {}
-_SYSTEMS = ("linux", "windows")
-_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
-_MACHINES = {"arm": ("armv6l", "armv7l", "armv8l"), "386": ("i386", "i686")}
-"""The architectures that nodes report for those of images."""
 _LOCAL_DRIVERS = ("", "local")
 _NO_LOGS = ("", "none")
 _NOTHING = Resources()
@@ -96,23 +90,6 @@ class Requirements(NamedTuple):
 ANYTHING = Requirements()
 
 
-@lru_cache(maxsize=256)
-def normal_platform(platform: Platform) -> Platform:
-    """Return the platform in lower case, with one name for each architecture."""
-    architecture = platform.architecture.lower()
-    return Platform(_ARCHITECTURES.get(architecture, architecture), platform.os.lower())
-
-
-def node_platform(platform: str) -> Platform:
-    """Return the platform that a node needs for images of a platform such as `linux/amd64`, `linux` or `amd64`."""
-    first, *rest = platform.lower().split("/")
-    if first == "wasi":  # a runtime for WebAssembly runs these images on any node
-        return Platform()
-    system, architecture = (first, "".join(rest[:1])) if rest or first in _SYSTEMS else ("", first)
-    # 64-bit nodes can run these too, and 32-bit nodes report a variant such as `armv7l`.
-    return Platform(architecture="" if architecture in ("arm", "386") else architecture, os=system)
-
-
 def units(resource: GenericResource) -> int:
     """Return the resource's number of units. A named resource is one unit."""
     return 1 if resource.id else resource.value
@@ -137,14 +114,7 @@ def _with_cluster(wanted: Requirements, task: Task, view: View) -> Requirements:
         wanted = wanted._replace(constraints=(*wanted.constraints, *parse_constraints(team.spec.constraints)))
     if not images_of(task.spec):
         return wanted
-    name = task.spec.container.image
-    image = view.named(Image, without_tag(name)) if is_cluster_image(name) else None
-    platforms = tuple(
-        normal_platform(Platform(machine, platform.os))
-        for platform in (image.spec.platforms if image is not None else ())
-        for machine in _MACHINES.get(platform.architecture, (platform.architecture,))
-    )
-    return wanted._replace(level=max(wanted.level, LEVEL_0_3), image_platforms=platforms)
+    return wanted._replace(level=max(wanted.level, LEVEL_0_3), image_platforms=image_platforms(view, task.spec))
 
 
 def current_requirements(task: Task, view: View) -> Requirements:
@@ -182,7 +152,7 @@ def _of_spec(task: Task, features: FeaturesByNetwork) -> Requirements:
         generic=_generic(reserved) if reserved.generic else (),
         plugins=_plugins(spec) if spec.container.mounts or spec.log_driver else (),
         constraints=parse_constraints(placement.constraints),
-        platforms=_platforms(options, placement),
+        platforms=spec_platforms(spec),
         host_ports=_host_ports(task) if task.ports else (),
         max_replicas=placement.max_replicas,
         service_id=task.service_id if placement.max_replicas else "",
@@ -225,13 +195,6 @@ def _reservations(spec: TaskSpec) -> Resources:
     if spec.resources is None:
         return _NOTHING
     return spec.resources.reservations or _NOTHING
-
-
-def _platforms(options: RunOptions | None, placement: Placement) -> tuple[Platform, ...]:
-    platforms = placement.platforms
-    if options and options.platform:
-        platforms = (node_platform(options.platform),)
-    return tuple(map(normal_platform, platforms))
 
 
 def _network_features(task: Task, features: FeaturesByNetwork, is_routed: bool) -> tuple[str, ...]:

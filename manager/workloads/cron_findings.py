@@ -7,7 +7,7 @@ from core.model import CronResult, CronStatus, Service
 from core.settings.cron import CRON, FAMILY, MAX_COUNTED, PAUSED, TIMEOUT, Cron, is_overdue, time_in_zone
 from core.words import pluralize
 from manager.queries.finding import Code, Finding, Severity, severity_of_wait, whole_seconds
-from manager.queries.tasks import host_of, suits_group
+from manager.queries.tasks import host_of, is_eligible
 from manager.queries.waits import may_still_run
 from manager.state.store import View
 from manager.workloads.cron_runs import MAX_CLOCK_SKEW
@@ -58,9 +58,9 @@ def _next_time(job: Service, status: CronStatus, cron: Cron, now: int) -> Findin
 
 def _without_node(view: View, job: Service, status: CronStatus) -> Iterator[Finding]:
     """Warn between the runs. During a run, its waiting tasks have their own findings."""
-    if not status.is_running and not any(suits_group(view, node, job) for node in view.nodes()):
-        message = "no node satisfies the constraints, so the next run cannot start a task"
-        yield Finding(Code.CRON, Severity.WARNING, message, "correct the constraints, or the nodes' labels")
+    if not status.is_running and not any(is_eligible(view, node, job) for node in view.nodes()):
+        message = "no node satisfies the constraints and suits the image, so the next run cannot start a task"
+        yield Finding(Code.CRON, Severity.WARNING, message, "correct the constraints, the nodes' labels or the image")
 
 
 def _results(name: str, status: CronStatus, cron: Cron) -> Iterator[Finding]:

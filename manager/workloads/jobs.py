@@ -19,12 +19,12 @@ from manager.queries.sidecars import is_sidecar
 from manager.queries.tasks import (
     in_order,
     is_dead,
+    is_eligible,
     is_wanted,
     iteration_of,
     may_have,
     new_task,
     spec_changed,
-    suits_group,
 )
 from manager.queries.waits import may_still_run
 from manager.state.store import Event, EventKind, Slot, Transaction, slot_of
@@ -164,7 +164,7 @@ class JobOrchestrator:
             node = tx.node(node_id)
             if may_have(tx, node, service):
                 tx.create(new_task(service, 0, node_id, self._ids, now, TaskState.READY))
-            elif node is not None and _is_expected(node) and suits_group(tx, node, service):
+            elif node is not None and _is_expected(node) and is_eligible(tx, node, service):
                 run.busy.add(node_id)
         if _is_busy(tx, service.id, node_id):
             run.busy.add(node_id)

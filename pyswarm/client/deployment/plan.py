@@ -8,7 +8,7 @@ from core.settings.sidecars import SHARES
 from pyswarm.client.connection import Client, files_path, path_to
 from pyswarm.client.deployment.builds import StackBuilds
 from pyswarm.client.deployment.data_checks import check_data
-from pyswarm.client.deployment.desired import DesiredStack, add_ids
+from pyswarm.client.deployment.desired import DesiredStack, add_ids, with_placeholder_ids
 from pyswarm.client.deployment.explanations import release_findings
 from pyswarm.client.deployment.moved_tags import choose_images
 from pyswarm.client.deployment.options import DeployOptions
@@ -16,6 +16,7 @@ from pyswarm.client.deployment.outages import early_removals
 from pyswarm.client.deployment.overwrites import warn_of_overwrites
 from pyswarm.client.deployment.releases import try_release
 from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.deployment.service_calls import check_services
 from pyswarm.client.deployment.side_effects import (
     compare,
     new_plans,
@@ -51,10 +52,13 @@ def plan_stack(
     builds = StackBuilds(client, desired, options, reporter)
     needed_builds = builds.plan()
     known = [item for item in desired.services if item["Name"] in existing]
-    resolved = desired.services if options.has_plans else known  # the plan depends on the platforms of new images too
+    on_all_nodes = [item for item in desired.services if {"Global", "GlobalJob"} & item["Mode"].keys()]
+    resolved = desired.services if options.has_plans or on_all_nodes else known  # for the platforms of new images
     headers = prepare_services(client, resolved, existing, builds.services, options, reporter)
     for note in choose_images(client, desired, existing, headers, options, reporter):
         reporter.warn(note)
+    if on_all_nodes:
+        check_services(client, with_placeholder_ids(on_all_nodes), reporter)  # now with their images' platforms
     tried = None
     if options.has_releases:
         tried = try_release(client, desired, headers, options, reporter, is_dry_run=True)

@@ -6,7 +6,7 @@ from functools import cached_property
 from itertools import count, islice
 from typing import NamedTuple
 
-from core.model import MainTask, Release, Service, ServiceMode, ServiceSpec, Task
+from core.model import MainTask, Node, Release, Service, ServiceMode, ServiceSpec, Task
 from core.model.releases import ReleaseMark
 from core.settings.service import settings_of, with_kept_replicas
 from manager.control.releases.restarts import force_update_of
@@ -15,6 +15,7 @@ from manager.queries.bindings import bindings_of
 from manager.queries.constraints import matches
 from manager.queries.members import taken_nodes
 from manager.queries.nodes import is_usable
+from manager.queries.platforms import suits_image
 from manager.queries.releases import changed_services, unpacked
 from manager.queries.sidecars import shares_of, tasks_beside
 from manager.queries.tasks import example_task, has_old_sidecar, has_old_spec, in_order, is_live, replicas_of
@@ -125,7 +126,7 @@ class GroupChange:
         """The slots that have a task after the change."""
         spec = self.service.spec
         if spec.mode in (ServiceMode.GLOBAL, ServiceMode.GLOBAL_JOB):
-            nodes = (node for node in self.view.nodes() if is_usable(node))
+            nodes = (node for node in self.view.nodes() if is_usable(node) and self._suits_images(node))
             return [node.id for node in nodes if matches(self.requirements.constraints, node)]
         wanted = min(1, spec.completions) if spec.mode.is_job else replicas_of(self.service)
         present: dict[int, Sequence[Task]] = {task.slot: [task] for task in self.old_tasks.values()}
@@ -151,6 +152,9 @@ class GroupChange:
     @cached_property
     def _mean_memory(self) -> int:
         return sum(self._expected_memory.values()) // max(1, len(self.old_tasks))
+
+    def _suits_images(self, node: Node) -> bool:
+        return all(suits_image(self.view, node, service.spec.task) for service in self.services)
 
     def _step(self, slot: Slot, old: Task | None) -> Step:
         memory = self._expected_memory.get(slot, self._mean_memory)

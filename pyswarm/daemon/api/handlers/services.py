@@ -15,6 +15,7 @@ from manager.control.engine_checks import engine_warnings
 from manager.control.services import check_features
 from manager.control.spec_warnings import address_warnings, bypass_warnings, protocol_warnings, unlikely_values
 from manager.control.validation import validate_service_spec
+from manager.diagnosis.placement import of_platforms
 from manager.networks import ambiguous_names
 from manager.networks.fixed_addresses import check_fixed_addresses
 from manager.queries.stopped import start_command
@@ -157,6 +158,7 @@ def warnings_about(request: web.Request, spec: ServiceSpec, before: Service | No
             *address_warnings(view, spec),
             *ambiguous_names.of_specs(view, [spec]),
             *engine_warnings(view, [spec]),
+            *(finding.message for finding in of_platforms(view, after)),
             *protocol_warnings(view, spec, before),
         )
         if view is not None
@@ -222,7 +224,8 @@ async def check(request: web.Request) -> web.Response:
         check_features(view, spec, view.service_by_name(spec.name))
     unlikely = (text for spec in specs for text in unlikely_values(spec))
     protocols = (text for spec in specs for text in protocol_warnings(view, spec, view.service_by_name(spec.name)))
-    warnings = [*ambiguous_names.of_specs(view, specs), *engine_warnings(view, specs), *unlikely, *protocols]
+    skips = (finding.message for spec in specs for finding in of_platforms(view, Service(spec=spec)))
+    warnings = [*ambiguous_names.of_specs(view, specs), *engine_warnings(view, specs), *unlikely, *protocols, *skips]
     return json_response(api.Warnings(Warnings=warnings))
 
 

@@ -10,7 +10,7 @@ from random import Random
 from time import time_ns
 
 from core import codec
-from core.clock import SECOND, SteadyClock
+from core.clock import SECOND, SteadyClock, WallClock
 from core.event_loop import run_on_event_loop
 from core.interpreter import tune_interpreter
 from core.logs import configure
@@ -99,7 +99,8 @@ def _agent(
         executor=FakeExecutor(hostname=node_id),
         database=database,
         published_ports=NoPublishedPorts(),
-        clock=SteadyClock(),
+        clock=WallClock(),
+        steady_clock=SteadyClock(),
         rng=Random(node_id),
         on_info=lambda info: None,
         first_standby_check=first_standby_check,

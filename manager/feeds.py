@@ -3,6 +3,7 @@
 from typing import NamedTuple
 
 from core.ids import IdSource
+from manager.dispatcher.clock_feed import ClockFeed
 from manager.dispatcher.feed import Feed
 from manager.images.downloads import Downloader
 from manager.images.feed import ImageFeed
@@ -22,6 +23,7 @@ class Feeds(NamedTuple):
     images: ImageFeed
     tasks: Feed
     ports: PortFeed
+    clock: ClockFeed
 
 
 def new_feeds(
@@ -35,6 +37,5 @@ def new_feeds(
     term = tasks.term
     networks, volumes = NetworkFeed(term), VolumeFeed(term)
     images = ImageFeed(term, volumes, replicator, ids, downloader)
-    return Feeds(
-        networks, RouterFeed(term, networks, on_traffic), volumes, images, tasks, PortFeed(term, networks, tasks)
-    )
+    router = RouterFeed(term, networks, on_traffic)
+    return Feeds(networks, router, volumes, images, tasks, PortFeed(term, networks, tasks), ClockFeed(term))

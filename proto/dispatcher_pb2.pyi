@@ -214,14 +214,24 @@ Global___Register: _TypeAlias = Register  # noqa: Y015
 
 @_typing.final
 class Heartbeat(_message.Message):
+    """Both times are nanoseconds since the epoch, and 0 before version 0.7.0."""
+
     DESCRIPTOR: _descriptor.Descriptor
 
+    SYSTEM_TIME_FIELD_NUMBER: _builtins.int
+    STEADY_TIME_FIELD_NUMBER: _builtins.int
+    system_time: _builtins.int
+    steady_time: _builtins.int
+    """what the leader's steady clock should show; 0 until a leader has sent it"""
     def __init__(
         self,
+        *,
+        system_time: _builtins.int = ...,
+        steady_time: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["steady_time", b"steady_time", "system_time", b"system_time"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -289,9 +299,12 @@ class DispatcherMessage(_message.Message):
     VOLUMES_FIELD_NUMBER: _builtins.int
     IMAGES_FIELD_NUMBER: _builtins.int
     ROUTER_CHANGE_FIELD_NUMBER: _builtins.int
+    STEADY_TIME_FIELD_NUMBER: _builtins.int
     FOLLOWING_FIELD_NUMBER: _builtins.int
     networks: _builtins.bytes
     """a serialized NetworkUpdate, so that changes for many nodes are serialized only once"""
+    steady_time: _builtins.int
+    """the leader's steady clock, after a heartbeat whose `steady_time` was wrong"""
     @_builtins.property
     def welcome(self) -> Global___Welcome: ...
     @_builtins.property
@@ -345,13 +358,14 @@ class DispatcherMessage(_message.Message):
         volumes: _model_pb2.VolumeOrders | None = ...,
         images: _model_pb2.ImageOrders | None = ...,
         router_change: Global___RouterChange | None = ...,
+        steady_time: _builtins.int = ...,
         following: _abc.Iterable[Global___DispatcherMessage] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["assignments", b"assignments", "body", b"body", "images", b"images", "info", b"info", "ingress", b"ingress", "ingress_change", b"ingress_change", "invitation", b"invitation", "logs", b"logs", "networks", b"networks", "router_change", b"router_change", "status_ack", b"status_ack", "volumes", b"volumes", "welcome", b"welcome"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["assignments", b"assignments", "body", b"body", "images", b"images", "info", b"info", "ingress", b"ingress", "ingress_change", b"ingress_change", "invitation", b"invitation", "logs", b"logs", "networks", b"networks", "router_change", b"router_change", "status_ack", b"status_ack", "steady_time", b"steady_time", "volumes", b"volumes", "welcome", b"welcome"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignments", b"assignments", "body", b"body", "following", b"following", "images", b"images", "info", b"info", "ingress", b"ingress", "ingress_change", b"ingress_change", "invitation", b"invitation", "logs", b"logs", "networks", b"networks", "router_change", b"router_change", "status_ack", b"status_ack", "volumes", b"volumes", "welcome", b"welcome"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignments", b"assignments", "body", b"body", "following", b"following", "images", b"images", "info", b"info", "ingress", b"ingress", "ingress_change", b"ingress_change", "invitation", b"invitation", "logs", b"logs", "networks", b"networks", "router_change", b"router_change", "status_ack", b"status_ack", "steady_time", b"steady_time", "volumes", b"volumes", "welcome", b"welcome"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["welcome", "info", "assignments", "status_ack", "ingress", "logs", "networks", "invitation", "ingress_change", "volumes", "images", "router_change"]  # noqa: Y015
+    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["welcome", "info", "assignments", "status_ack", "ingress", "logs", "networks", "invitation", "ingress_change", "volumes", "images", "router_change", "steady_time"]  # noqa: Y015
     _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_body) -> _WhichOneofReturnType_body | None: ...
 

@@ -2111,6 +2111,7 @@ class Node(_message.Message):
     CLONES_FIELD_NUMBER: _builtins.int
     RETURNED_AT_FIELD_NUMBER: _builtins.int
     ENGINE_RETURNED_AT_FIELD_NUMBER: _builtins.int
+    CLOCK_DIFFERENCE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     role: _builtins.int
     certificate_expires_at: _builtins.int
@@ -2119,6 +2120,7 @@ class Node(_message.Message):
     never_manager: _builtins.bool
     machine_id: _builtins.str
     engine_returned_at: _builtins.int
+    clock_difference: _builtins.int
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -2169,10 +2171,11 @@ class Node(_message.Message):
         clones: _abc.Iterable[_builtins.str] | None = ...,
         returned_at: _abc.Iterable[_builtins.int] | None = ...,
         engine_returned_at: _builtins.int = ...,
+        clock_difference: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["description", b"description", "manager", b"manager", "meta", b"meta", "spec", b"spec", "status", b"status", "tunnel", b"tunnel", "volumes", b"volumes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_due", b"certificate_due", "certificate_expires_at", b"certificate_expires_at", "certificate_issuer", b"certificate_issuer", "clones", b"clones", "description", b"description", "engine_returned_at", b"engine_returned_at", "id", b"id", "machine_id", b"machine_id", "manager", b"manager", "meta", b"meta", "network_errors", b"network_errors", "never_manager", b"never_manager", "port_errors", b"port_errors", "returned_at", b"returned_at", "role", b"role", "route_errors", b"route_errors", "spec", b"spec", "status", b"status", "tunnel", b"tunnel", "unreachable_peers", b"unreachable_peers", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_due", b"certificate_due", "certificate_expires_at", b"certificate_expires_at", "certificate_issuer", b"certificate_issuer", "clock_difference", b"clock_difference", "clones", b"clones", "description", b"description", "engine_returned_at", b"engine_returned_at", "id", b"id", "machine_id", b"machine_id", "manager", b"manager", "meta", b"meta", "network_errors", b"network_errors", "never_manager", b"never_manager", "port_errors", b"port_errors", "returned_at", b"returned_at", "role", b"role", "route_errors", b"route_errors", "spec", b"spec", "status", b"status", "tunnel", b"tunnel", "unreachable_peers", b"unreachable_peers", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3273,6 +3276,7 @@ class Cluster(_message.Message):
     RESTORED_AT_FIELD_NUMBER: _builtins.int
     FORMER_HEARTBEAT_PERIOD_FIELD_NUMBER: _builtins.int
     HEARTBEAT_LOWERED_AT_FIELD_NUMBER: _builtins.int
+    TIME_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     unlock_key: _builtins.bytes
     level: _builtins.int
@@ -3294,6 +3298,8 @@ class Cluster(_message.Message):
     def address_pools(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def former_nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeSpec]: ...
+    @_builtins.property
+    def time(self) -> Global___ClusterTime: ...
     def __init__(
         self,
         *,
@@ -3311,14 +3317,43 @@ class Cluster(_message.Message):
         restored_at: _builtins.int = ...,
         former_heartbeat_period: _builtins.int = ...,
         heartbeat_lowered_at: _builtins.int = ...,
+        time: Global___ClusterTime | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "root_ca", b"root_ca", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "root_ca", b"root_ca", "spec", b"spec", "time", b"time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "data_path_port", b"data_path_port", "former_heartbeat_period", b"former_heartbeat_period", "former_nodes", b"former_nodes", "heartbeat_lowered_at", b"heartbeat_lowered_at", "id", b"id", "level", b"level", "meta", b"meta", "removed_nodes", b"removed_nodes", "restored_at", b"restored_at", "root_ca", b"root_ca", "spec", b"spec", "subnet_size", b"subnet_size", "unlock_key", b"unlock_key"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "data_path_port", b"data_path_port", "former_heartbeat_period", b"former_heartbeat_period", "former_nodes", b"former_nodes", "heartbeat_lowered_at", b"heartbeat_lowered_at", "id", b"id", "level", b"level", "meta", b"meta", "removed_nodes", b"removed_nodes", "restored_at", b"restored_at", "root_ca", b"root_ca", "spec", b"spec", "subnet_size", b"subnet_size", "time", b"time", "unlock_key", b"unlock_key"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Cluster: _TypeAlias = Cluster  # noqa: Y015
+
+@_typing.final
+class ClusterTime(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OFFSET_FIELD_NUMBER: _builtins.int
+    RESUMED_AT_FIELD_NUMBER: _builtins.int
+    DOWNTIME_FIELD_NUMBER: _builtins.int
+    TRUSTED_AT_FIELD_NUMBER: _builtins.int
+    offset: _builtins.int
+    resumed_at: _builtins.int
+    downtime: _builtins.int
+    trusted_at: _builtins.int
+    def __init__(
+        self,
+        *,
+        offset: _builtins.int = ...,
+        resumed_at: _builtins.int = ...,
+        downtime: _builtins.int = ...,
+        trusted_at: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["downtime", b"downtime", "offset", b"offset", "resumed_at", b"resumed_at", "trusted_at", b"trusted_at"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ClusterTime: _TypeAlias = ClusterTime  # noqa: Y015
 
 @_typing.final
 class Secret(_message.Message):

@@ -9,7 +9,7 @@ from dataclasses import replace
 from random import Random
 
 from core import codec
-from core.clock import Clock
+from core.clock import Clock, SteadyClock
 from core.errors import FailedPrecondition
 from core.faults import keep_all_running, keep_running
 from core.model import (
@@ -32,6 +32,7 @@ from proto.streams_pb2 import StreamInvitation
 from worker.database import Database
 from worker.executor import Controller, Executor
 from worker.executor.secrets_and_configs import SecretsAndConfigs
+from worker.feeds.clock import ClockFollower
 from worker.feeds.follower import Follower
 from worker.feeds.networks import NetworksFollower
 from worker.feeds.orders import ImagesFollower, VolumesFollower
@@ -79,6 +80,7 @@ class Agent:
         clock: Clock,
         rng: Random,
         on_info: Callable[[pb.SessionInfo], None],
+        steady_clock: SteadyClock | None = None,
         held: Callable[[], pb.HeldCertificate] = pb.HeldCertificate,
         addr: str = "",
         data_path_addr: str = "",
@@ -115,6 +117,9 @@ class Agent:
         self._followers += [self._router] if self._router is not None else []
         self._followers += [VolumesFollower(volumes)] if volumes is not None else []
         self._followers += [ImagesFollower(images)] if images is not None else []
+        clocks = ClockFollower(steady_clock, clock) if steady_clock is not None else None
+        self._followers += [clocks] if clocks is not None else []
+        self._heartbeat: Callable[[], pb.Heartbeat] = clocks.heartbeat if clocks is not None else pb.Heartbeat
         self._accepts_images = images is not None
         self._version = version
         self._machine_id = machine_id
@@ -253,7 +258,8 @@ class Agent:
     async def _hold_session(self, addr: str, timeouts: Timeouts) -> None:
         self._timeouts = self._standbys.timeouts_of(addr) or timeouts
         async with self._standbys.connect(addr, timeouts) as dispatcher:
-            self._session = Session(dispatcher, self, self._followers, self._reporter, self._keeper.timing)
+            timing = self._keeper.timing
+            self._session = Session(dispatcher, self, self._followers, self._reporter, timing, self._heartbeat)
             try:
                 await self._session.run(self._registration(), timeouts.connection)
             finally:

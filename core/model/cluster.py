@@ -33,6 +33,23 @@ class RootCA:
 
 
 @dataclass(frozen=True, slots=True)
+class ClusterTime:
+    """What the leaders have recorded about their clocks. See `manager.server.timekeeping`."""
+
+    offset: int = 0
+    """The sum (ns) of all steps: the cluster's time minus the leader's steady clock."""
+    resumed_at: int = 0
+    """The time of a recent cold start, at which a manager began to lead without having heard a leader; else 0."""
+    downtime: int = 0
+    """How long (ns) before that the last entry was written, by the leader's present clock.
+
+    If it is negative, the stored times have recently been moved back by as much.
+    """
+    trusted_at: int = 0
+    """Until this time, a step corrects `downtime`, and deletions do not count it."""
+
+
+@dataclass(frozen=True, slots=True)
 class Cluster:
     id: str = ""
     meta: Meta = field(default_factory=Meta)
@@ -58,6 +75,8 @@ class Cluster:
     """The longest period (ns) that agents may still have used at `heartbeat_lowered_at`."""
     heartbeat_lowered_at: int = 0
     """When (ns) the heartbeat period was last lowered; 0 if never."""
+    time: ClusterTime | None = None
+    """None until the first step of the clock or cold start."""
 
     @property
     def backup_tag(self) -> str:

@@ -3,7 +3,7 @@
 from core.model.autoscale import AutoscaleStep
 from core.model.backups import BackupCheck, BackupSnapshot, BackupTarget, BackupTargetSpec, VolumeRuns
 from core.model.certificates import Certificate, CertificateSpec, PendingOrder
-from core.model.cluster import Cluster, RootCA, RootRotation
+from core.model.cluster import Cluster, ClusterTime, RootCA, RootRotation
 from core.model.container import (
     BindOptions,
     ConfigReference,
@@ -204,6 +204,7 @@ __all__ = [
     "CertificateSpec",
     "Cluster",
     "ClusterSpec",
+    "ClusterTime",
     "Config",
     "ConfigReference",
     "ConfigSpec",

@@ -48,6 +48,8 @@ class Node:
     """The last times (ns) at which the node came back after missed heartbeats, oldest first."""
     engine_returned_at: int = 0
     """The last time (ns) at which the node came back after a failure of its engine."""
+    clock_difference: int = 0
+    """How far (ns) the node's clock is ahead of the leader's; 0 if they differ by a few seconds at most."""
 
     @property
     def has_hung_disk(self) -> bool:

@@ -57,6 +57,10 @@ class Schedule:
                 latest = second
                 yield second * SECOND
 
+    def rest_after(self, time: int) -> int:
+        """Return half the distance (ns) to the next time. A step of the clock must not start a run any sooner."""
+        return max(0, self.next_after(time) - time) // 2
+
     def next_after(self, time: int) -> int:
         """Return the first scheduled time that is later than `time`, or 0 if there is none."""
         return next(self.times_after(time), 0)

@@ -17,6 +17,7 @@ from manager.queries.releases import (
     last_change,
     pending_backups,
     releases_of,
+    removal_time,
     restore_commands,
     services_of,
 )
@@ -41,10 +42,9 @@ def of_releases(view: View, now: int) -> Iterator[Finding]:
 def of_expiries(view: View, now: int) -> Iterator[Finding]:
     for stack in sorted({release.stack for release in view.all(Release) if release.expiry}):
         if (expiry := expiry_of(view, stack)) is not None:
-            left = f"in {whole_seconds(expiry.at - now)}, unless it is deployed again"
-            when = (
-                left if expiry.at > now else "now; the volumes wait until their tasks have ended and their nodes are up"
-            )
+            due = removal_time(view, expiry)
+            left = f"in {whole_seconds(due - now)}, unless it is deployed again"
+            when = left if due > now else "now; the volumes wait until their tasks have ended and their nodes are up"
             yield Finding(
                 Code.TTL,
                 Severity.NOTE,

@@ -7,6 +7,7 @@ from typing import Any, Protocol
 from core.clock import Clock
 from core.errors import PyswarmError
 from core.model import Node, Task
+from manager.queries.cluster_time import cluster_time
 from manager.state.store import Commit, Store, Transaction, View
 from proto import dispatcher_pb2 as pb
 
@@ -40,6 +41,7 @@ class Term:
 
     store: Store
     clock: Clock
+    """The steady clock, for waits in memory. Stored times come from `now`."""
     call_later: CallLater
     sessions: Mapping[str, Session]
     """The open sessions, by node id."""
@@ -49,6 +51,10 @@ class Term:
     """Takes a node's id, a topic and a change. See `NodeWriter.update`."""
     write: Callable[[Session, Callable[[Transaction], None], int], None]
     """Stores a change of this size (bytes) from a session's report. If that fails, the session ends."""
+
+    def now(self) -> int:
+        """Return the cluster's time. So a term is also a `Clock`."""
+        return cluster_time(self.store, self.clock.now())
 
 
 class Feed:

@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Callable, Collection, Sequence
-from functools import partial
 from typing import Generic, TypeVar
 
 from core.clock import SECOND, Clock
@@ -30,8 +29,9 @@ from manager.dispatcher.session import AgentSession
 from manager.dispatcher.task_feed import TaskFeed
 from manager.dispatcher.wake_queue import WakeQueue
 from manager.dispatcher.writes import OBJECT_SIZE, Decide, NodeWriter, ReportWriter, WriteQueue
+from manager.queries.cluster_time import cluster_time
 from manager.state.replicator import Replicator
-from manager.state.store import Commit, Event, EventKind, Store
+from manager.state.store import Commit, Event, EventKind, Store, Transaction
 from proto import dispatcher_pb2 as pb
 from raft import Member
 
@@ -137,9 +137,10 @@ class LeaderTerm(Generic[Feeds]):
             raise Unavailable(f"node {node_id} opens too many sessions: try again in a few seconds")
         self.liveness.registering(node_id, now)
         size = OBJECT_SIZE + encode(description).ByteSize()
-        decide = partial(
-            nodes.register, node_id=node_id, description=description, addr=machine.addr, machine_id=machine.id, now=now
-        )
+
+        def decide(tx: Transaction) -> None:
+            nodes.register(tx, node_id, description, machine.addr, machine.id, cluster_time(tx, now))
+
         try:
             await self._writes.submit(decide, size, urgent=True)
         except BaseException as error:
@@ -227,7 +228,7 @@ class LeaderTerm(Generic[Feeds]):
         for feed in self.feeds:
             feed.begin(alive)
         self._tasks.hold.begin(nodes=len(alive), standbys=len(standbys))
-        delay = time_on_former_period(self._store, self._timeout_factor, self._clock.now())
+        delay = time_on_former_period(self._store, self._timeout_factor, cluster_time(self._store, self._clock.now()))
         await self._monitor.expect(alive, standbys, delay)
         await self._tasks.hold.release_later()
 

@@ -11,6 +11,8 @@ from core.model import NodeState
 from core.timing import ClusterTiming
 from manager.dispatcher import nodes
 from manager.dispatcher.writes import WriteQueue
+from manager.queries.cluster_time import cluster_time
+from manager.state.store import Transaction
 
 _FEW_SHARE = 10
 """If at most 1/10 of the nodes have not connected to a new leader, these nodes have probably failed."""
@@ -223,7 +225,10 @@ class LivenessMonitor:
         def is_overdue(node_id: str) -> bool:
             return not self._liveness.is_alive(node_id)
 
-        decide = partial(nodes.set_state, state=state, message=message, holds=is_overdue, now=self._clock.now())
+        def decide(tx: Transaction, node_id: str) -> None:
+            nodes.set_state(tx, node_id, state, message, is_overdue, cluster_time(tx, noticed_at))
+
+        noticed_at = self._clock.now()
         while True:
             writes = [
                 self._writes.submit(partial(decide, node_id=node_id), urgent=state is not NodeState.DOWN)

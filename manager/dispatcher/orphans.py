@@ -6,6 +6,7 @@ from dataclasses import replace
 from core.clock import SECOND
 from core.model import AttachedContainer, Node, NodeState, Task, TaskState
 from manager.queries.bindings import must_be_replaced
+from manager.queries.cluster_time import deletion_time
 from manager.state.store import Event, EventKind, Transaction
 from manager.state.worklist import Timers
 
@@ -29,7 +30,7 @@ class Orphans:
     def start(self, tx: Transaction, now: int) -> int | None:
         for node in tx.nodes():
             if node.status.state is NodeState.DOWN:
-                self._down.set(node.id, min(node.meta.updated_at, now) + LIMIT)
+                self._down.set(node.id, deletion_time(tx, min(node.meta.updated_at, now), LIMIT))
         return self._down.next
 
     def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:

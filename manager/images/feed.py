@@ -30,7 +30,7 @@ class ImageFeed(Feed):
         self.receivers = {"images": self._receive}
         volumes.followers.append(self)  # the jobs of volumes pull images
         self._volumes = volumes
-        self._downloads = ImageDownloads(term.store, replicator, term.clock, ids, downloader, self._send_to_all)
+        self._downloads = ImageDownloads(term.store, replicator, term, ids, downloader, self._send_to_all)
         self._sent: WeakKeyDictionary[Session, NodeImageOrders] = WeakKeyDictionary()
 
     def close(self) -> None:
@@ -73,4 +73,4 @@ class ImageFeed(Feed):
         session.send(self)
 
     def _free_space(self, tx: Transaction) -> None:
-        prune_images(tx, self.term.clock.now(), MIN_AGE, KEPT_BUILDS, needs_space=True)
+        prune_images(tx, self.term.now(), MIN_AGE, KEPT_BUILDS, needs_space=True)

@@ -9,7 +9,7 @@ from core.docker.image_cache import is_replaceable
 from core.levels import LEVEL_0_3
 from core.model import Availability, Image, ImageHolder, ImageSpec, Node, NodeState, Role
 from manager.images.cache import is_private
-from manager.state.store import View
+from manager.state.store import PENDING, View
 
 COPIES = 3
 FIRST_COPIES = 2
@@ -58,9 +58,16 @@ def copy_time(spec: ImageSpec) -> int:
     return _LEAST_COPY_TIME + spec.size * SECOND // _SLOWEST_RATE
 
 
+def held_since(image: Image, holder: ImageHolder) -> int:
+    """Return since when the node holds the image. `since` is also an id, so a step of the clock does not move it."""
+    if image.meta.version == PENDING:
+        return max(image.meta.created_at, holder.since)
+    return max(image.meta.created_at, min(holder.since, image.meta.updated_at))
+
+
 def late_times(view: View, image: Image) -> list[int]:
     """Return when each holder that is copying becomes late."""
-    return [holder.since + copy_time(image.spec) for holder in copying(view, image)]
+    return [held_since(image, holder) + copy_time(image.spec) for holder in copying(view, image)]
 
 
 def lacking_holders(view: View, image: Image, now: int) -> int:

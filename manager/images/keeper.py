@@ -10,6 +10,7 @@ from core.model import Image, Node, Release
 from manager.images.catalog import prune_images
 from manager.images.holders import is_candidate, is_up, lacking_holders, late_times, next_holders
 from manager.images.usage import abandoned_names, last_upload, users_by_image
+from manager.queries.cluster_time import deletion_time
 from manager.queries.releases import services_of
 from manager.state.store import Event, EventKind, Transaction
 from manager.state.worklist import Worklist
@@ -101,5 +102,5 @@ class ImageKeeper:
         self._kept_until = {name: self._kept_until.get(name, now + KEPT_AFTER_REMOVAL) for name in abandoned}
         spared = {name for name, until in self._kept_until.items() if now < until}
         prune_images(tx, now, MIN_AGE, KEPT_BUILDS, spared=spared)
-        has_young = any(now - last_upload(image) < MIN_AGE for image in tx.all(Image))
+        has_young = any(now < deletion_time(tx, last_upload(image), MIN_AGE) for image in tx.all(Image))
         self._clean_up_at = now + CLEAN_UP_DELAY if has_young or spared else None

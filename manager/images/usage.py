@@ -24,8 +24,9 @@ from core.model import Image, Release, Router, Service, TaskSpec
 from core.settings.labels import STACK, STACK_RECORD
 from core.settings.releases import ACTIVE, Action, State
 from manager.images.cache import cached_for
-from manager.images.holders import has_last_copy
+from manager.images.holders import has_last_copy, held_since
 from manager.orchestrator.update_status import is_unfinished
+from manager.queries.cluster_time import deletion_time
 from manager.queries.releases import kept_specs, last_change, pins, releases_of, unpacked
 from manager.queries.tasks import is_dead
 from manager.state.store import View
@@ -123,7 +124,7 @@ def unused_images(
         builds[image.spec.name] += is_build
         is_last = is_build and builds[image.spec.name] <= kept_builds
         is_earlier = is_build and not is_last
-        is_young = now - last_upload(image) < min_age and not (is_earlier and needs_space)
+        is_young = now < deletion_time(view, last_upload(image), min_age) and not (is_earlier and needs_space)
         is_recent = is_young or (is_last and image.spec.name not in abandoned)
         if not is_recent and reference_of(image.spec) not in users:
             unused.append(image)
@@ -146,7 +147,7 @@ def last_copies_on(view: View, node_id: str) -> list[Image]:
 
 def last_upload(image: Image) -> int:
     """Return the time of the last push. If no push has finished, return that of the last change."""
-    return image.pushed_at or min((holder.since for holder in image.holders), default=image.meta.created_at)
+    return image.pushed_at or min((held_since(image, item) for item in image.holders), default=image.meta.created_at)
 
 
 def _uses(view: View) -> Iterator[_Use]:

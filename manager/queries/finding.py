@@ -78,6 +78,8 @@ class Code(StrEnum):
     """A node's disk or engine hangs, or a task is on such a node or on one that loses large packets."""
     OFTEN_SILENT = "often-silent"
     """A node has missed its heartbeats and come back three times within an hour."""
+    CLOCK = "clock"
+    """A node's clock differs from the leader's by more than 5 s."""
     CLONE = "clone"
     """A second machine has a copy of a node's disk, and is kept out of the cluster."""
     HOST = "host"

@@ -14,6 +14,7 @@ from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, Action, State
 from core.settings.service import with_kept_replicas
 from manager.queries.bindings import present
+from manager.queries.cluster_time import deletion_time
 from manager.state.store import View
 
 
@@ -71,6 +72,11 @@ def former_address(view: View, service: Service, network_id: str) -> str:
                 own = (item.address for item in former.virtual_ips if item.network_id == network_id)
                 return next(own, "").partition("/")[0]
     return ""
+
+
+def removal_time(view: View, expiry: Expiry) -> int:
+    """Return when the leader removes the stack."""
+    return deletion_time(view, expiry.at - expiry.ttl, expiry.ttl)
 
 
 def expiry_of(view: View, stack: str) -> Expiry | None:

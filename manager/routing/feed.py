@@ -110,7 +110,7 @@ class RouterFeed(Feed):
             self._set_errors(session.node_id, ack.errors)
 
     def _receive_traffic(self, session: Session, message: pb.RouterTraffic) -> None:
-        self._on_traffic(session.node_id, decode(RouterTraffic, message), self.term.clock.now())
+        self._on_traffic(session.node_id, decode(RouterTraffic, message), self.term.now())
 
     def _set_errors(self, node_id: str, errors: Iterable[RouteError]) -> None:
         self.term.update_node(node_id, "route errors", lambda _, node: _with_errors(node, errors))

@@ -176,10 +176,20 @@ class TrafficTable:
 
     def _take(self, commit: Commit) -> None:
         changed = {event.object.id for event in commit.events if isinstance(event.object, Service)}
-        if commit.restored:
+        if commit.step:
+            self._forget_times()
+        if commit.restored or commit.step:
             changed.update(self._services, (service.id for service in self._store.services()))
         for service_id in changed:
             self._follow(service_id)
+
+    def _forget_times(self) -> None:
+        """Keep only the totals after a step of the clock. A new leader has no more either."""
+        self._logs = RouteLogs(self._store)
+        for service in self._services.values():
+            service.outliers = {}
+            for row in service.routes.values():
+                row.buckets.clear()
 
     def _follow(self, service_id: str) -> None:
         """Add and remove rows, so that they match the service's routes."""

@@ -40,7 +40,7 @@ class LeaderLoop:
         self._events: list[Event] = []
         self._entry_seen = False
         """Whether `_take` skips the next commit, because the controllers have already processed its changes."""
-        self._restored = False
+        self._is_outdated = False
         self._pause = _SHORTEST_PAUSE
         self._wake = asyncio.Event()
 
@@ -67,19 +67,21 @@ class LeaderLoop:
             unwatch()
 
     async def _lead(self) -> None:
-        """Run turns until one fails or a snapshot replaces the store."""
+        """Run turns until one fails, a snapshot replaces the store, or the cluster's time steps."""
         self._events.clear()
-        self._restored = self._entry_seen = False
+        self._is_outdated = self._entry_seen = False
         runner = ControllerRunner(self._controllers())
-        while not self._restored:
+        while not self._is_outdated:
             self._wake.clear()
             wake_up = await self._replicator.update(partial(self._turn, runner), last=True)
             if runner.started:
                 self._pause = _SHORTEST_PAUSE
-            if not self._events:
+            if not self._events and not self._is_outdated:
                 await self._sleep_until(wake_up)
 
     def _turn(self, runner: ControllerRunner, tx: Transaction) -> int | None:
+        if self._is_outdated:  # since this turn was requested
+            return 0
         events = [*self._events, *tx.events_since(0)]
         self._events.clear()
         wake_up = runner.run_turn(tx, events, self._clock.now())
@@ -95,7 +97,7 @@ class LeaderLoop:
             pass
 
     def _take(self, commit: Commit) -> None:
-        self._restored = self._restored or commit.restored
+        self._is_outdated = self._is_outdated or commit.restored or commit.step != 0
         if self._entry_seen:
             self._entry_seen = False
             return

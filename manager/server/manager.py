@@ -7,7 +7,7 @@ from functools import partial
 
 import grpc
 
-from core.clock import Clock, WallClock
+from core.clock import Clock, SteadyClock, WallClock
 from core.errors import FailedPrecondition, NotLeader, PyswarmError, Unavailable
 from core.event_loop import catch_up_with_grpc
 from core.faults import Part, keep_all_running, keep_running
@@ -39,6 +39,7 @@ from manager.routing.certificates.issuer import Issuer
 from manager.routing.certificates.issuing import IssuingLoop
 from manager.routing.image_maker import RouterImageMaker
 from manager.routing.traffic import TrafficTable
+from manager.server.cluster_clock import ClusterClock
 from manager.server.config import Bootstrap, ManagerConfig, timing_for
 from manager.server.joining import announce, join
 from manager.server.leader import LeaderLoop
@@ -77,7 +78,7 @@ class Manager:
         self,
         config: ManagerConfig,
         credentials: Credentials,
-        clock: Clock,
+        steady_clock: SteadyClock,
         *,
         bootstrap: bool,
         downloader: Downloader | None = None,
@@ -100,7 +101,7 @@ class Manager:
                 unlock_key=key,
             ),
         )
-        self._clock = clock
+        self.clock = clock = ClusterClock(self.store, steady_clock, WallClock())
         replicator = Replicator(self.store, self._raft, clock)
         self.replicator = replicator
         self.traffic = TrafficTable(self.store)
@@ -108,7 +109,7 @@ class Manager:
         self._dispatcher = Dispatcher(
             self.store,
             replicator,
-            clock,
+            steady_clock,
             new_id,
             self._raft.members,
             lambda: self._raft.leadership,
@@ -173,7 +174,7 @@ class Manager:
         return self._dispatcher.feeds().router.pending()
 
     def _routing_status(self, service_ids: Sequence[str]) -> RoutingStatus:
-        return self.traffic.status(service_ids, self._pending_routes(), self._clock.now())
+        return self.traffic.status(service_ids, self._pending_routes(), self.clock.now())
 
     @property
     def is_leader(self) -> bool:
@@ -313,10 +314,12 @@ class Manager:
     def _follow(self, leadership: Leadership) -> None:
         if leadership.is_leader and self._leading is None:
             log.info("this manager leads", term=leadership.term)
+            self.clock.take_over()
             self._leading = asyncio.create_task(keep_running("the leader's work", self._lead))
             self._led.set()
         elif not leadership.is_leader and self._leading is not None:
             log.info("this manager no longer leads", leader=leadership.leader_addr)
+            self.clock.hand_over()
             self._leading.cancel()
             self._leading = None
 
@@ -325,6 +328,7 @@ class Manager:
         acme = AcmeIssuer(self.store, self.replicator, clock, self._local_control, self._pending_routes)
         issuers: dict[str, Issuer] = {ACME: acme, INTERNAL: InternalIssuer(self.store, clock)}
         parts = {
+            "the cluster's time": partial(self.clock.keep, self.replicator),
             "the dispatcher": self._dispatch,
             "the broker of logs": self._logs.run,
             "the controllers": self._loop.run,

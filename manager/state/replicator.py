@@ -31,7 +31,7 @@ class _Request:
     last: bool
     """Whether the request must run after all other requests of its entry."""
     alone: bool = False
-    """Whether a shared entry was too large, so that the request needs its own entry."""
+    """Whether the request needs its own entry, for example because a shared one was too large."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,17 +55,17 @@ class Replicator:
         self._unsettled = False
         """Whether the outcome of an earlier entry is unknown, so that the store may be outdated."""
 
-    async def update(self, decide: Callable[[Transaction], T], *, last: bool = False) -> T:
+    async def update(self, decide: Callable[[Transaction], T], *, last: bool = False, alone: bool = False) -> T:
         """Run `decide` in a transaction. Return its result after the writes are applied.
 
         `decide` can run several times, so it must have no effect outside the transaction. If it raises, its writes are
         undone. To get the new version numbers of objects, read the objects from the store afterwards. Raises the errors
         of `Consensus.propose`.
 
-        If `last` is true, `decide` runs once, after all other requests of its entry. The writes are also made if the
-        caller is cancelled.
+        If `last` is true, `decide` runs once, after all other requests of its entry. If `alone` is true, it gets the
+        next entry for itself. The writes are also made if the caller is cancelled.
         """
-        request = _Request(decide, asyncio.get_running_loop().create_future(), last)
+        request = _Request(decide, asyncio.get_running_loop().create_future(), last, alone)
         self._waiting.append(request)
         if self._writing is None:
             self._writing = asyncio.create_task(self._write())

@@ -22,8 +22,6 @@ MAX_CHECKS = 50
 REPORT_TIME = 2 * SECOND
 """The time (ns) in which a node that has just connected reports the ends of its tasks."""
 _RECHECK = SECOND // 2
-_LONGEST_SLEEP = 30 * SECOND
-"""The leader sleeps by the monotonic clock, so it notices a step of the wall clock only when it wakes."""
 
 
 class CronScheduler:
@@ -52,7 +50,7 @@ class CronScheduler:
             self._process(tx, self._jobs.pop(), now)
         if self._jobs:
             return now
-        return None if (time := self._timers.next) is None else min(time, now + _LONGEST_SLEEP)
+        return self._timers.next
 
     def _process(self, tx: Transaction, job_id: str, now: int) -> None:
         job = tx.service(job_id)

@@ -49,7 +49,9 @@ def _next_time(job: Service, status: CronStatus, cron: Cron, now: int) -> Findin
         message = f"the run of {time} is overdue by {whole_seconds(now - status.next_at)}"
         check = "see in `pyswarm node ls` whether the cluster has a leader, and compare the managers' clocks"
         return Finding(Code.CRON, Severity.ERROR, message, check)
-    if status.next_at > cron.schedule.next_after(now + MAX_CLOCK_SKEW):
+    # After a step back, the last run's time lies ahead, and is not repeated.
+    last_time = status.run.scheduled_at if status.run is not None and status.run.started_at <= now else 0
+    if status.next_at > cron.schedule.next_after(max(now + MAX_CLOCK_SKEW, last_time)):
         message = f"{name} does not run before {time}, because a leader's clock was ahead"
         restart = f"correct the managers' clocks, then add the label {PAUSED}=true and remove it again"
         return Finding(Code.CRON, Severity.ERROR, message, restart)

@@ -3,12 +3,13 @@
 from dataclasses import replace
 
 from core.clock import SECOND
-from core.model import CronResult, CronRun, CronStatus, JobStatus, Service, ServiceMode, Task, TaskState
+from core.model import CronResult, CronRun, CronStatus, DroppedTimes, JobStatus, Service, ServiceMode, Task, TaskState
 from core.settings.cron import Cron
 from core.settings.service import settings_of
 from core.words import pluralize, shortened
 from manager.queries.tasks import ended_by_itself, host_of, in_order, is_dead, iteration_of
-from manager.state.store import View
+from manager.state.store import Transaction, View
+from manager.state.store.times import Step, moved
 
 MAX_CLOCK_SKEW = 3600 * SECOND
 """A stored time that is further (ns) in the future comes from a wrong clock."""
@@ -30,6 +31,37 @@ def counted_from(job: Service, cron: Cron, now: int) -> Service:
     # The previous leader's clock may have been ahead, and its time must not run again.
     after = run.scheduled_at if run is not None and now < run.scheduled_at < now + MAX_CLOCK_SKEW else now
     return with_status(job, next_at=0 if cron.is_paused or job.is_stopped else cron.schedule.next_after(after))
+
+
+def realign_jobs(tx: Transaction, step: Step, now: int) -> None:
+    """Give the jobs their next times after a step of the clock to `now`. `tx` has the times before the step."""
+    for job in [service for service in tx.services() if service.cron is not None and service.cron.next_at]:
+        if (cron := settings_of(job.spec).cron) is not None:
+            after = moved(job, step)
+            if (realigned := _realigned(after, cron, _rested_at(job, cron, step), now)) != after:
+                tx.update(realigned)
+
+
+def _rested_at(job: Service, cron: Cron, step: Step) -> int:
+    """Return the time on the new clock before which the job must not run: it has just run, or was changed later."""
+    run, changed_at = status_of(job).run, step.moved(job.meta.updated_at)
+    if run is None:
+        return changed_at
+    return max(changed_at, step.moved(run.started_at) + cron.schedule.rest_after(run.started_at))
+
+
+def _realigned(job: Service, cron: Cron, rested_at: int, now: int) -> Service:
+    """Return the job with its next time on the new clock. A time that the step has jumped over stays due."""
+    status = status_of(job)
+    next_at = min(status.next_at, cron.schedule.next_after(now))
+    next_at = max(next_at, cron.schedule.next_after(rested_at))
+    if status.run is not None and next_at == status.run.scheduled_at:
+        next_at = cron.schedule.next_after(next_at)
+    return with_status(job, next_at=next_at, missed=_past(status.missed, now), skipped=_past(status.skipped, now))
+
+
+def _past(times: DroppedTimes | None, now: int) -> DroppedTimes | None:
+    return times if times is not None and times.last <= now else None
 
 
 def with_new_run(job: Service, scheduled_at: int, now: int, is_manual: bool = False) -> Service:

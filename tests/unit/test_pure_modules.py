@@ -35,13 +35,14 @@ PURE_MODULES = {
     "manager/notifications": "*",
     "manager/orchestrator": "*",
     "manager/queries": "bindings constraints encryption finding ingress_network last_servers lookup mounts nodes paths"
-    " pressure waits"
+    " cluster_time pressure waits"
     " releases clients data handover team_fields team_references team_refusal team_rules teams",
     "manager/routing": "claims fallbacks feed image ports router_commands"
     " router_keeper router_state servers settings traffic",
     "manager/routing/certificates": "findings",
     "manager/routing/certificates/acme": "addresses failure validation",
     "manager/scheduler": "*",
+    "manager/server": "timekeeping",
     "manager/state": "controller_runner version_skew",
     "manager/state/store": "*",
     "manager/stops": "*",

@@ -1,7 +1,7 @@
 """The agent's session with the leader: a gRPC stream, which ends at its first error."""
 
 import asyncio
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Protocol
 
 import grpc
@@ -77,7 +77,9 @@ class Session:
         followers: Sequence[Follower],
         reporter: Reporter,
         timing: AgentTiming,
+        heartbeat: Callable[[], pb.Heartbeat],
     ) -> None:
+        self._heartbeat = heartbeat
         self._dispatcher = dispatcher
         self._handler = handler
         self._reporter = reporter
@@ -243,7 +245,7 @@ class Session:
         if self._heartbeat_due:
             self._heartbeat_due = False
             self._timer = asyncio.get_running_loop().call_later(self._timing.heartbeat_period, self._tick)
-            yield pb.AgentMessage(heartbeat=pb.Heartbeat())
+            yield pb.AgentMessage(heartbeat=self._heartbeat())
         # Both are taken together, because a report can explain why a task has failed. The leader must have it first.
         reports = self._outbox.take()
         if self._applied is not None and (report := self._reporter.take()) is not None:

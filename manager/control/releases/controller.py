@@ -18,6 +18,7 @@ from manager.queries.releases import (
     expiry_of,
     last_change,
     releases_of,
+    removal_time,
     restorable,
     services_of,
     without_restarts,
@@ -98,7 +99,7 @@ class ReleaseSupervisor:
         self._earliest.pop(stack, None)
         grace_end = self._started_at + LEADER_GRACE
         expiry = expiry_of(tx, stack)
-        if expiry is not None and now >= max(expiry.at, grace_end):
+        if expiry is not None and now >= max(removal_time(tx, expiry), grace_end):
             remove_expired(tx, stack, expiry, self._leader.ids, now)
         may_go_on = advance(tx, stack, self._leader, now, may_expire=now >= grace_end)
         if _mark_proved(tx, stack) or may_go_on:
@@ -123,7 +124,7 @@ class ReleaseSupervisor:
             return
         self._watches.forget(stack)
         if expiry := expiry_of(tx, stack):
-            due = max(expiry.at, self._started_at + LEADER_GRACE)
+            due = max(removal_time(tx, expiry), self._started_at + LEADER_GRACE)
             if not services or due <= now:  # the expiry also ends when a user deletes the volumes
                 due = now + _REMOVAL_PERIOD
             self._due.setdefault(stack, due)

@@ -35,5 +35,7 @@ class Commit:
     """The time at which the leader proposed the entry (ns, from the leader's clock); 0 for a snapshot."""
     size: int = field(default=0, compare=False)
     """The size of the entry in bytes; 0 if it is unknown."""
+    step: int = 0
+    """How far (ns) the entry has stepped the cluster's time. The objects' times have then moved without events."""
     history: tuple[bytes, ...] = field(default=(), repr=False)
     """The records of a restored snapshot that contain the changes before it."""

@@ -11,9 +11,11 @@ from core.settings.sidecars import SIDECAR_OF
 from manager.state.store.entry import decode_entry, with_omitted_data
 from manager.state.store.events import Commit, Event, EventKind
 from manager.state.store.fast_replace import changed
+from manager.state.store.kinds import KINDS
 from manager.state.store.level import level_of
 from manager.state.store.snapshot import Frozen, thaw
 from manager.state.store.tables import Tables
+from manager.state.store.times import Step, moved
 from manager.state.store.transaction import Change, Transaction
 from manager.state.store.view import View
 
@@ -69,9 +71,10 @@ class Store(View):
     def apply(self, index: int, request_id: bytes, command: bytes) -> None:
         expected = self._expected.pop(request_id, None)
         changes, proposed_at = expected if expected is not None else decode_entry(command, self.spec)
-        events = tuple(self._apply(change, index, proposed_at) for change in changes)
+        step = self._move_times(changes[0].object) if changes else 0
+        events = tuple(self._apply(change, index, proposed_at + step) for change in changes)
         self.index = index
-        self._notify(Commit(index, events, at=proposed_at, size=len(command)))
+        self._notify(Commit(index, events, at=proposed_at + step, size=len(command), step=step))
 
     def freeze(self, history: Iterable[bytes] = ()) -> Callable[[], Iterator[bytes]]:
         return Frozen(self._tables, history).chunks
@@ -89,6 +92,18 @@ class Store(View):
 
     def restore(self, index: int, chunks: Iterator[bytes]) -> None:
         self.thaw(index, chunks)()
+
+    def _move_times(self, first: StoreObject) -> int:
+        """Move all stored times if the entry's first object steps the cluster's time. Return the step's size (ns)."""
+        if not isinstance(first, Cluster) or first.time is None or self.cluster is None:
+            return 0
+        size = first.time.offset - (self.cluster.time.offset if self.cluster.time else 0)
+        if size:
+            step = Step.to(first.time, size)
+            for kind in KINDS.values():
+                for item in self._tables.all(kind):
+                    self._tables.put(moved(item, step))
+        return size
 
     def _apply(self, change: Change, index: int, now: int) -> Event:
         item = change.object
@@ -132,12 +147,14 @@ class Store(View):
 
 
 def _is_report(item: StoreObject, before: StoreObject) -> bool:
-    """Return whether only a node's report on its volumes has changed, or only a service's progress.
+    """Return whether only a node's report on its volumes has changed, a service's progress, or the cluster's time.
 
     Such a change keeps the version. These changes are frequent, and would make users' updates fail as out of sequence.
     """
     if isinstance(item, Service) and isinstance(before, Service):
         return _is_progress(item, before)
+    if isinstance(item, Cluster) and isinstance(before, Cluster):
+        return item.time != before.time and changed(item, meta=before.meta, time=before.time) == before
     if not (isinstance(item, Node) and isinstance(before, Node)) or item.volumes == before.volumes:
         return False
     return changed(item, meta=before.meta, volumes=before.volumes) == before

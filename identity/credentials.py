@@ -3,9 +3,11 @@
 import hashlib
 import ssl
 from collections.abc import Callable, Sequence
+from functools import lru_cache
 from typing import Any
 
 import grpc
+from cryptography import x509
 
 from core.errors import InvalidArgument
 from identity import tls
@@ -17,6 +19,7 @@ from identity.certificates import (
     load_certificate,
     load_certificates,
     read_leaf,
+    validity_of,
 )
 from identity.channels import Option, secure_channel
 from identity.keys import load_key
@@ -57,9 +60,19 @@ class Credentials:
         return self._leaf.expires_at
 
     @property
+    def root_not_before(self) -> int:
+        """When (ns) the root that signed the certificate becomes valid."""
+        root = _find_root(self._bundle.certificate, self._bundle.root)
+        return validity_of(root)[0] if root is not None else 0
+
+    def is_valid_at(self, now: int) -> bool:
+        """Return whether TLS accepts the certificate on a machine whose clock shows `now` (ns)."""
+        return max(self.not_before, self.root_not_before) <= now < self.expires_at
+
+    @property
     def issuer(self) -> str:
         """The fingerprint of the trusted root that signed the certificate directly; empty if there is none."""
-        root = issuing_root(load_certificate(self._bundle.certificate), load_certificates(self._bundle.root))
+        root = _find_root(self._bundle.certificate, self._bundle.root)
         return fingerprint(root) if root is not None else ""
 
     @property
@@ -130,6 +143,11 @@ class Credentials:
 def _configuration(bundle: PemBundle, mutual: bool) -> grpc.ServerCertificateConfiguration:
     pair = (bundle.key, bundle.certificate)
     return grpc.ssl_server_certificate_configuration([pair], bundle.root if mutual else None)
+
+
+@lru_cache(maxsize=4)  # the renewal asks every few seconds
+def _find_root(certificate: bytes, roots: bytes) -> x509.Certificate | None:
+    return issuing_root(load_certificate(certificate), load_certificates(roots))
 
 
 def _check_bundle(bundle: PemBundle) -> Leaf:

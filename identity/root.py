@@ -1,4 +1,9 @@
-"""The cluster's root certificate, which signs the nodes' certificates."""
+"""The cluster's root certificate, which signs the nodes' certificates.
+
+Certificates have no start date: they are valid from 1970. A start date protects nothing, since nobody can use a
+certificate before it exists. But with one, a signer whose clock is ahead makes certificates that nobody accepts, and a
+node whose clock is behind accepts nobody. The time of signing is in the extension Private Key Usage Period instead.
+"""
 
 import hashlib
 from datetime import UTC, datetime
@@ -13,16 +18,24 @@ from core.clock import SECOND
 from core.errors import FailedPrecondition, InvalidArgument
 from core.ids import base36
 from identity.certificates import load_certificate, load_certificates, signed_by, to_pem, validity_of
-from identity.keys import key_pem, load_signing_key, new_key, requested_key
+from identity.keys import asks_for_no_start_date, key_pem, load_signing_key, new_key, requested_key
 from identity.model import NodeIdentity, role_name
 
 HOUR = 3600 * SECOND
 BACKDATE = HOUR
-"""Certificates become valid this many ns before their creation, so that nodes whose clocks are behind accept them."""
+"""The certificates of nodes before 0.7.0 become valid this many ns before their creation."""
 ROOT_LIFETIME = 20 * 365 * 24 * HOUR
 ROOT_NAME = "swarm-ca"
+_NO_START = 0
+EARLIEST_TIME = int(datetime(2025, 1, 1, tzinfo=UTC).timestamp()) * SECOND
+"""A clock that shows an earlier time is wrong, as on a machine that starts in 1970 without a clock battery."""
 
 E = TypeVar("E", bound=x509.ExtensionType)
+
+
+def root_validity(now: int) -> tuple[int, int]:
+    """Return the start and the end (ns) of a new root, so that it also works if the clock is wrong."""
+    return _NO_START, max(now, EARLIEST_TIME) + ROOT_LIFETIME
 
 
 def create_root(now: int) -> tuple[bytes, bytes]:
@@ -30,7 +43,7 @@ def create_root(now: int) -> tuple[bytes, bytes]:
     key = new_key()
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, ROOT_NAME)])
     certificate = (
-        _builder(name, name, key.public_key(), now - BACKDATE, now + ROOT_LIFETIME)
+        _builder(name, name, key.public_key(), *root_validity(now))
         .add_extension(x509.BasicConstraints(ca=True, path_length=1), critical=True)
         .add_extension(_key_usage(signs_certificates=True), critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
@@ -65,16 +78,28 @@ def issue(
     names = [x509.DNSName(identity.node_id), x509.DNSName(role_name(identity.role))]
     uses = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
     issuer_key = load_signing_key(root_key)
+    key = requested_key(csr_pem)
+    begins = _NO_START if asks_for_no_start_date(csr_pem) else now - BACKDATE
     certificate = (
-        _builder(subject, root.subject, requested_key(csr_pem), now - BACKDATE, expires)
+        _builder(subject, root.subject, key, begins, expires)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_key_usage(signs_certificates=False), critical=True)
         .add_extension(x509.ExtendedKeyUsage(uses), critical=False)
         .add_extension(x509.SubjectAlternativeName(names), critical=False)
         .add_extension(_issuers_key_id(root), critical=False)
+        .add_extension(x509.PrivateKeyUsagePeriod(not_before=_seconds(now), not_after=None), critical=False)
         .sign(issuer_key, hashes.SHA256())
     )
     return to_pem(certificate)
+
+
+def issued_at(certificate_pem: bytes) -> int:
+    """Return when (ns) a node's certificate was signed, by the signer's clock."""
+    certificate = load_certificate(certificate_pem)
+    period = _extension(certificate, x509.PrivateKeyUsagePeriod)
+    if period is None or period.not_before is None:  # from a manager before 0.7.0
+        return validity_of(certificate)[0] + BACKDATE
+    return int(period.not_before.replace(tzinfo=UTC).timestamp()) * SECOND
 
 
 def check_root(certificate: bytes, private_key: bytes, now: int) -> tuple[bytes, bytes]:
@@ -114,7 +139,7 @@ def cross_sign(root_cert: bytes, root_key: bytes, successor: bytes, now: int) ->
     key = load_signing_key(root_key)
     own_id = _extension(new, x509.SubjectKeyIdentifier)
     certificate = (
-        _builder(new.subject, old.subject, new.public_key(), now - BACKDATE, expires)
+        _builder(new.subject, old.subject, new.public_key(), _NO_START, expires)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(_key_usage(signs_certificates=True), critical=True)
         .add_extension(own_id or x509.SubjectKeyIdentifier.from_public_key(new.public_key()), critical=False)
@@ -126,7 +151,9 @@ def cross_sign(root_cert: bytes, root_key: bytes, successor: bytes, now: int) ->
 
 def _check_not_expired(expires: int, now: int) -> None:
     if expires <= now:
-        raise FailedPrecondition("the cluster's root certificate has expired: make a new cluster")
+        raise FailedPrecondition(
+            "the cluster's root certificate has expired: correct the manager's clock, or else make a new cluster"
+        )
 
 
 def _issuers_key_id(root: x509.Certificate) -> x509.AuthorityKeyIdentifier:

@@ -140,6 +140,37 @@ class RenewCertificateRequest(_message.Message):
 Global___RenewCertificateRequest: _TypeAlias = RenewCertificateRequest  # noqa: Y015
 
 @_typing.final
+class ReplaceCertificateRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CSR_FIELD_NUMBER: _builtins.int
+    CERTIFICATE_FIELD_NUMBER: _builtins.int
+    SIGNATURE_FIELD_NUMBER: _builtins.int
+    TOKEN_FIELD_NUMBER: _builtins.int
+    csr: _builtins.bytes
+    certificate: _builtins.bytes
+    """PEM: the node's present certificate"""
+    signature: _builtins.bytes
+    """of `csr`, with the key of `certificate`"""
+    token: _builtins.str
+    """a join token; needed only if `certificate` has expired"""
+    def __init__(
+        self,
+        *,
+        csr: _builtins.bytes = ...,
+        certificate: _builtins.bytes = ...,
+        signature: _builtins.bytes = ...,
+        token: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate", b"certificate", "csr", b"csr", "signature", b"signature", "token", b"token"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReplaceCertificateRequest: _TypeAlias = ReplaceCertificateRequest  # noqa: Y015
+
+@_typing.final
 class IssueCertificateResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class BootstrapStub(object):
-    """For nodes without a certificate. Served on the managers' port plus one, with limits on rate and size.
+    """For nodes without a valid certificate. Served on the managers' port plus one, with limits on rate and size.
     """
 
     def __init__(self, channel):
@@ -45,10 +45,15 @@ class BootstrapStub(object):
                 request_serializer=proto_dot_ca__pb2.IssueCertificateRequest.SerializeToString,
                 response_deserializer=proto_dot_ca__pb2.IssueCertificateResponse.FromString,
                 _registered_method=True)
+        self.ReplaceCertificate = channel.unary_unary(
+                '/pyswarm.v1.Bootstrap/ReplaceCertificate',
+                request_serializer=proto_dot_ca__pb2.ReplaceCertificateRequest.SerializeToString,
+                response_deserializer=proto_dot_ca__pb2.IssueCertificateResponse.FromString,
+                _registered_method=True)
 
 
 class BootstrapServicer(object):
-    """For nodes without a certificate. Served on the managers' port plus one, with limits on rate and size.
+    """For nodes without a valid certificate. Served on the managers' port plus one, with limits on rate and size.
     """
 
     def GetRootCA(self, request, context):
@@ -60,6 +65,13 @@ class BootstrapServicer(object):
 
     def IssueCertificate(self, request, context):
         """The token determines the role. Followers forward the call to the leader.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ReplaceCertificate(self, request, context):
+        """Renews a certificate that TLS refuses because of its dates. Only the leader serves it. Since 0.7.0.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -78,6 +90,11 @@ def add_BootstrapServicer_to_server(servicer, server):
                     request_deserializer=proto_dot_ca__pb2.IssueCertificateRequest.FromString,
                     response_serializer=proto_dot_ca__pb2.IssueCertificateResponse.SerializeToString,
             ),
+            'ReplaceCertificate': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReplaceCertificate,
+                    request_deserializer=proto_dot_ca__pb2.ReplaceCertificateRequest.FromString,
+                    response_serializer=proto_dot_ca__pb2.IssueCertificateResponse.SerializeToString,
+            ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
             'pyswarm.v1.Bootstrap', rpc_method_handlers)
@@ -87,7 +104,7 @@ def add_BootstrapServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Bootstrap(object):
-    """For nodes without a certificate. Served on the managers' port plus one, with limits on rate and size.
+    """For nodes without a valid certificate. Served on the managers' port plus one, with limits on rate and size.
     """
 
     @staticmethod
@@ -133,6 +150,33 @@ class Bootstrap(object):
             target,
             '/pyswarm.v1.Bootstrap/IssueCertificate',
             proto_dot_ca__pb2.IssueCertificateRequest.SerializeToString,
+            proto_dot_ca__pb2.IssueCertificateResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReplaceCertificate(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/pyswarm.v1.Bootstrap/ReplaceCertificate',
+            proto_dot_ca__pb2.ReplaceCertificateRequest.SerializeToString,
             proto_dot_ca__pb2.IssueCertificateResponse.FromString,
             options,
             channel_credentials,

@@ -27,7 +27,7 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class BootstrapStub:
-    """For nodes without a certificate. Served on the managers' port plus one, with limits on rate and size."""
+    """For nodes without a valid certificate. Served on the managers' port plus one, with limits on rate and size."""
 
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
@@ -37,19 +37,23 @@ class BootstrapStub:
     """The joining node compares the certificate's digest with its token before it sends the token."""
     IssueCertificate: _grpc.UnaryUnaryMultiCallable[_ca_pb2.IssueCertificateRequest, _ca_pb2.IssueCertificateResponse]
     """The token determines the role. Followers forward the call to the leader."""
+    ReplaceCertificate: _grpc.UnaryUnaryMultiCallable[_ca_pb2.ReplaceCertificateRequest, _ca_pb2.IssueCertificateResponse]
+    """Renews a certificate that TLS refuses because of its dates. Only the leader serves it. Since 0.7.0."""
 
 @_typing.type_check_only
 class BootstrapAsyncStub(BootstrapStub):
-    """For nodes without a certificate. Served on the managers' port plus one, with limits on rate and size."""
+    """For nodes without a valid certificate. Served on the managers' port plus one, with limits on rate and size."""
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     GetRootCA: _aio.UnaryUnaryMultiCallable[_ca_pb2.GetRootCARequest, _ca_pb2.GetRootCAResponse]  # type: ignore[assignment]
     """The joining node compares the certificate's digest with its token before it sends the token."""
     IssueCertificate: _aio.UnaryUnaryMultiCallable[_ca_pb2.IssueCertificateRequest, _ca_pb2.IssueCertificateResponse]  # type: ignore[assignment]
     """The token determines the role. Followers forward the call to the leader."""
+    ReplaceCertificate: _aio.UnaryUnaryMultiCallable[_ca_pb2.ReplaceCertificateRequest, _ca_pb2.IssueCertificateResponse]  # type: ignore[assignment]
+    """Renews a certificate that TLS refuses because of its dates. Only the leader serves it. Since 0.7.0."""
 
 class BootstrapServicer(metaclass=_abc_1.ABCMeta):
-    """For nodes without a certificate. Served on the managers' port plus one, with limits on rate and size."""
+    """For nodes without a valid certificate. Served on the managers' port plus one, with limits on rate and size."""
 
     @_abc_1.abstractmethod
     def GetRootCA(
@@ -66,6 +70,14 @@ class BootstrapServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_ca_pb2.IssueCertificateResponse, _abc.Awaitable[_ca_pb2.IssueCertificateResponse]]:
         """The token determines the role. Followers forward the call to the leader."""
+
+    @_abc_1.abstractmethod
+    def ReplaceCertificate(
+        self,
+        request: _ca_pb2.ReplaceCertificateRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_ca_pb2.IssueCertificateResponse, _abc.Awaitable[_ca_pb2.IssueCertificateResponse]]:
+        """Renews a certificate that TLS refuses because of its dates. Only the leader serves it. Since 0.7.0."""
 
 def add_BootstrapServicer_to_server(servicer: BootstrapServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
 

@@ -1,7 +1,7 @@
 """Starts a new cluster of one member, from a backup or from the log of a cluster that lost its quorum.
 
-No member may run on this node meanwhile. The new member has a new incarnation (raft.membership.Peer), so members of the
-old cluster cannot connect to it.
+No member may run on this node meanwhile, except during `replay_log`. The new member has a new incarnation
+(raft.membership.Peer), so members of the old cluster cannot connect to it.
 """
 
 import secrets
@@ -18,11 +18,12 @@ from raft.api import StateMachine
 from raft.applier import Applier
 from raft.membership import Change, Peer
 from raft.messages import NOOP, Entry
+from raft.storage.errors import reading
 from raft.storage.journal import Contents, Journal
-from raft.storage.keys import create_keys
+from raft.storage.keys import create_keys, load_keys
 from raft.storage.loader import new_owner
-from raft.storage.snapshot import FILE, SnapshotWriter
-from raft.storage.state import State, load, replace_owner, wipe
+from raft.storage.snapshot import FILE, Snapshot, SnapshotWriter
+from raft.storage.state import load, read, replace_owner, wipe
 
 
 def force_new_cluster(
@@ -49,7 +50,7 @@ def force_new_cluster(
                 f"this manager was still joining, so the log in {folder} may be incomplete; "
                 "run the command on another manager, or restore a backup"
             )
-        _replay(state, machine)
+        _replay(state.snapshot, state.journal.entries, machine)
         owner = new_owner(identity.cluster_id, identity.node_id)
         changes = [Change(peer, remove=True) for peer in now.peers.values()]
         changes.append(Change(Peer(identity.node_id, addr, owner.incarnation)))
@@ -68,12 +69,22 @@ def voters(folder: Path, identity: NodeIdentity, unlock_key: bytes = b"") -> dic
     return {node_id: known.peers[node_id].addr for node_id in known.voters}
 
 
-def _replay(state: State, machine: StateMachine) -> None:
+def replay_log(folder: Path, identity: NodeIdentity, machine: StateMachine, unlock_key: bytes = b"") -> None:
+    """Apply all entries, committed or not, to the empty `machine`. No file is changed, so the member may run.
+
+    Raises the errors of raft.open_member, also if the member replaces a file meanwhile.
+    """
+    with reading(folder):
+        found, snapshot = read(folder, identity.cluster_id, identity.node_id, load_keys(folder, unlock_key))
+        _replay(snapshot, found.contents.entries, machine)
+
+
+def _replay(snapshot: Snapshot | None, entries: Iterable[Entry], machine: StateMachine) -> None:
     """Apply all entries. Acknowledged entries must not be lost, and the log does not show which entries these are."""
     applier = Applier(machine)
-    if state.snapshot is not None:
-        applier.restore(state.snapshot)
-    for entry in state.journal.entries:
+    if snapshot is not None:
+        applier.restore(snapshot)
+    for entry in entries:
         request_id, body = codec.decode_command(entry.command)
         if entry.idx > applier.index and body is not None:
             applier.committed(Committed(entry.idx, request_id, body))

@@ -1,5 +1,6 @@
 """Issue certificates to nodes. Followers forward join requests to the leader."""
 
+import asyncio
 from collections.abc import Callable
 
 import grpc
@@ -12,7 +13,7 @@ from core.ports import DATA_PATH_PORT
 from core.transport.rpc import error_of
 from identity.credentials import Credentials
 from identity.model import MANAGER_NAME
-from manager.ca.signing import Issued, admit, parse_availability, reissue, renew
+from manager.ca.signing import Issued, admit, parse_availability, reissue, renew, replace_invalid
 from manager.queries.node_addresses import check_joining
 from manager.state.replicator import Replicator
 from manager.state.store import Transaction, View
@@ -26,7 +27,10 @@ _FORWARD_SECONDS = 10.0
 
 
 class Authority:
-    """Issues certificates to nodes. `clock` is the wall clock."""
+    """Issues certificates to nodes. `clock` is the wall clock.
+
+    `read_log` blocks, and returns the state after all entries of this manager's Raft log, committed or not.
+    """
 
     def __init__(
         self,
@@ -36,6 +40,7 @@ class Authority:
         credentials: Credentials,
         clock: Clock,
         ids: IdSource,
+        read_log: Callable[[], View],
     ) -> None:
         self._store = store
         self._replicator = replicator
@@ -43,6 +48,7 @@ class Authority:
         self._credentials = credentials
         self._clock = clock
         self._ids = ids
+        self._read_log = read_log
 
     @property
     def root(self) -> bytes:
@@ -85,19 +91,26 @@ class Authority:
         """Renew the certificate of the node `node_id`. Raises NotLeader on a follower."""
         return await self._issue_in_transaction(lambda tx: renew(tx, node_id, csr, self._clock.now()))
 
+    async def replace_invalid(self, request: pb.ReplaceCertificateRequest) -> pb.IssueCertificateResponse:
+        """Renew a certificate that is outside its validity. Raises NotLeader, and the errors of `replace_invalid`."""
+        return await self._issue_in_transaction(
+            lambda tx: replace_invalid(
+                tx, request.certificate, request.csr, request.signature, request.token, self._clock.now()
+            )
+        )
+
     async def renew_own(self, csr: bytes) -> pb.IssueCertificateResponse:
         """Renew this manager's own certificate.
 
-        Raises NotLeader on a follower with a valid certificate. A follower with an expired certificate issues a new
-        certificate itself.
+        Raises NotLeader on a follower with a valid certificate. A manager whose certificate is outside its validity
+        issues a new one itself.
         """
-        node_id = self._credentials.identity.node_id
-        try:
-            return await self.renew(node_id, csr)
-        except Unavailable:
-            if self._clock.now() < self._credentials.expires_at:
-                raise
-        return _response(reissue(self._store, node_id, csr, self._clock.now()))
+        held = self._credentials
+        if held.is_valid_at(self._clock.now()):
+            return await self.renew(held.identity.node_id, csr)
+        # After a start, the store has only the last snapshot, or nothing, until there is a leader.
+        view = self._store if self._consensus.leadership.leader_addr else await asyncio.to_thread(self._read_log)
+        return _response(reissue(view, held.identity.node_id, csr, self._clock.now(), held.expires_at))
 
     async def _issue_in_transaction(self, decision: Callable[[Transaction], Issued]) -> pb.IssueCertificateResponse:
         leadership = self._consensus.leadership

@@ -10,10 +10,11 @@ from identity.tokens import new_token
 from identity.unlock import new_unlock_key
 
 _MARGIN = 7 * 24 * 3600 * SECOND
-"""A node stays in `removed_nodes` for this time after its certificate has expired, because clocks may differ."""
+"""A worker stays in `removed_nodes` at least for this time after its certificate has expired."""
+_FOREVER = 2**63 - 1
 
 _MAX_REMEMBERED = 5_000
-"""If `removed_nodes` contains this many nodes, newly removed workers stay in it for a shorter time."""
+"""If `removed_nodes` contains this many nodes, it is pruned, and newly removed workers stay for a shorter time."""
 
 
 def new_cluster(now: int, ids: IdSource, spec: ClusterSpec | None = None) -> Cluster:
@@ -45,13 +46,18 @@ def rotate_tokens(cluster: Cluster, *, worker: bool, manager: bool) -> Cluster:
 def with_removed_node(cluster: Cluster, node: Node, now: int) -> Cluster:
     """Add `node` to the list of removed nodes.
 
-    The list must fit into one Raft log entry, which has space for about 26,000 nodes. So if the list is long, a node
-    that was never a manager stays in the list for a shorter time. This is safe, because managers refuse a removed
-    worker even if the list does not contain it. Only the error is less precise.
+    A node that has been a manager stays in the list forever: Raft's calls rely on the list alone, and a wrong clock
+    must not shorten it. The list must fit into one Raft log entry, which has space for about 26,000 nodes. So workers
+    leave a long list by the clock. This is safe, because managers refuse a removed worker even if the list does not
+    contain it. Only the error is less precise.
     """
-    remembered = {node_id: until for node_id, until in cluster.removed_nodes.items() if until > now}
-    expires_at = node.certificate_expires_at or now + cluster.spec.node_cert_expiry
-    if node.never_manager and len(remembered) >= _MAX_REMEMBERED:
-        expires_at = now
-    remembered[node.id] = max(expires_at, now) + _MARGIN
+    remembered = dict(cluster.removed_nodes)
+    if len(remembered) >= _MAX_REMEMBERED:
+        remembered = {node_id: until for node_id, until in remembered.items() if until > now}
+    if not node.never_manager:
+        remembered[node.id] = _FOREVER
+    elif len(remembered) >= _MAX_REMEMBERED:
+        remembered[node.id] = now + _MARGIN
+    else:
+        remembered[node.id] = max(node.certificate_expires_at, now) + _MARGIN
     return replace(cluster, removed_nodes=remembered)

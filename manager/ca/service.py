@@ -51,7 +51,7 @@ class RateLimit:
 
 
 class BootstrapService(BootstrapServicer):
-    """The service for joining nodes, which have no certificate yet."""
+    """The service for nodes without a valid certificate, such as joining ones."""
 
     def __init__(self, authority: Authority, clock: Clock, limit: RateLimit | None = None) -> None:
         self._authority = authority
@@ -71,6 +71,16 @@ class BootstrapService(BootstrapServicer):
             return await self._authority.join(request)
         except PermissionDenied as error:
             log.warning("join refused", source=source, reason=error.message)
+            raise
+
+    async def ReplaceCertificate(
+        self, request: pb.ReplaceCertificateRequest, context: Context
+    ) -> pb.IssueCertificateResponse:
+        source = self._count(context)
+        try:
+            return await self._authority.replace_invalid(request)
+        except PermissionDenied as error:
+            log.warning("renewal refused", source=source, reason=error.message)
             raise
 
     def _count(self, context: Context) -> str:

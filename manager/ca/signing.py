@@ -6,9 +6,10 @@ A node joins in a transaction that reads the current join tokens. So a replaced 
 from dataclasses import dataclass, replace
 
 from core.clock import SECOND
-from core.errors import InvalidArgument, NotFound, PermissionDenied, Unavailable
-from core.model import Availability, Cluster, Node, NodeSpec, Role
-from identity.certificates import read_leaf, root_fingerprint
+from core.errors import LEAVE_DELETES, InvalidArgument, NotFound, PermissionDenied, Removed, Unavailable
+from core.model import Availability, Cluster, Node, NodeSpec, NodeState, Role
+from identity.certificates import issuing_root, load_certificate, load_certificates, read_leaf, root_fingerprint
+from identity.keys import is_request_signed
 from identity.model import NodeIdentity
 from identity.root import issue, root_digest
 from identity.tokens import parse_token, same_token
@@ -18,8 +19,7 @@ from manager.state.store import Transaction, View
 MIN_LIFETIME = 3600 * SECOND
 """The minimum lifetime of a node's certificate, in nanoseconds."""
 _REISSUE_LIFETIME = 24 * 3600 * SECOND
-"""The lifetime of a certificate from `reissue`, in nanoseconds. It must be under seven days: a removed
-manager stays in `Cluster.removed_nodes` for at least seven days, and its certificate must expire earlier."""
+"""The lifetime of a certificate from `reissue`, in nanoseconds. It is short, because the store has no record of it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,18 +66,61 @@ def renew(tx: Transaction, node_id: str, csr: bytes, now: int) -> Issued:
     return issued
 
 
-def reissue(view: View, node_id: str, csr: bytes, now: int) -> Issued:
-    """Return a certificate for this manager itself. It is valid for one day, and the store does not change.
+def replace_invalid(tx: Transaction, certificate: bytes, csr: bytes, signature: bytes, token: str, now: int) -> Issued:
+    """Renew the certificate of a node that cannot use mutual TLS, because `certificate` is outside its validity.
 
-    `renew` needs a leader, but managers with expired certificates cannot elect a leader. So each manager issues its own
-    certificate. Raises NotFound or PermissionDenied if this node is not a manager in the store.
+    `signature` proves that the caller has the certificate's key. Raises Removed for a removed node, PermissionDenied
+    for other refusals, and InvalidArgument for malformed values.
+    """
+    cluster = _cluster(tx)
+    leaf = load_certificate(certificate)
+    # Only a root's own signature counts. With a chain, a node's certificate could pose as an intermediate.
+    is_ours = issuing_root(leaf, load_certificates(signing(cluster.root_ca).trusted)) is not None
+    if not is_ours or not is_request_signed(leaf, csr, signature):
+        raise PermissionDenied(
+            "this node's certificate is not from the cluster's present root: run `pyswarm leave --force` on the node, "
+            f"and join again. {LEAVE_DELETES}"
+        )
+    held = read_leaf(certificate)
+    node = tx.node(held.identity.node_id)
+    if node is None or node.id in cluster.removed_nodes or held.identity.cluster_id != cluster.id:
+        raise Removed(held.identity.node_id)
+    if held.expires_at <= now:
+        _check_may_return(cluster, node, token, now)
+    return renew(tx, node.id, csr, now)
+
+
+def _check_may_return(cluster: Cluster, node: Node, token: str, now: int) -> None:
+    """Raise PermissionDenied unless the holder of an expired certificate may continue as `node`.
+
+    The key of such a certificate may come from a discarded disk or an old copy of the node.
+    """
+    token_role = role_of_token(cluster, token) if token else None
+    if token_role not in (node.role, Role.MANAGER):
+        raise PermissionDenied(
+            "the node's certificate has expired, so it needs a token: to print it, run "
+            f"`pyswarm join-token {node.role.name.lower()}` on a manager"
+        )
+    if node.status.state is NodeState.READY and node.certificate_expires_at > now:
+        raise PermissionDenied(
+            f"node {node.id} is connected with a newer certificate: if this machine is a copy of it, run "
+            "`pyswarm leave` here; if not, try again when `pyswarm node ls` shows the node as down"
+        )
+
+
+def reissue(view: View, node_id: str, csr: bytes, now: int, expires_at: int = 0) -> Issued:
+    """Return a certificate for this manager itself. The store does not change.
+
+    `renew` needs a leader, but managers with invalid certificates cannot elect a leader. So each manager issues its own
+    certificate. It is valid for one day, but at least until `expires_at`, the end of the present one: if the clock is
+    behind, that one still works. Raises NotFound or PermissionDenied if this node is not a manager in the store.
     """
     cluster, node = _cluster(view), view.node(node_id)
     if node is None:
         raise NotFound(f"node {node_id} not found")
     if node.role is not Role.MANAGER:
         raise PermissionDenied(f"node {node_id} is not a manager any more")
-    return _issue(cluster, node, csr, now, _REISSUE_LIFETIME)
+    return _issue(cluster, node, csr, now, max(_REISSUE_LIFETIME, expires_at - now))
 
 
 def role_of_token(cluster: Cluster, text: str) -> Role:

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from core.clock import SECOND
-from core.model import Network, Node, NodeDescription, NodeState, Service, Task
+from core.model import Network, Node, NodeDescription, NodeState, Role, Service, Task
 from core.model.status import NodeReport, ReportCode
 from core.settings.network_options import is_encrypted
 from core.settings.routes import is_router
@@ -62,7 +62,7 @@ def of_nodes(view: View, now: int) -> Iterator[Finding]:
     ready = {key: node for node in view.nodes() if node.status.state is NodeState.READY for key in _machine_keys(node)}
     for node in with_encryption_problems(view, with_overlaps(view.nodes(), view.networks())):
         successor = next(filter(None, map(ready.get, _machine_keys(node))), None)
-        yield from about(subject_of_node(node), [*_of_node(view, node, successor), *_often_silent(node, now)])
+        yield from about(subject_of_node(node), [*_of_node(view, node, successor, now), *_often_silent(node, now)])
 
 
 def _of_skipped_nodes(view: View) -> Iterator[Finding]:
@@ -80,11 +80,11 @@ def _of_skipped_nodes(view: View) -> Iterator[Finding]:
             )
 
 
-def _of_node(view: View, node: Node, successor: Node | None) -> Iterator[Finding]:
+def _of_node(view: View, node: Node, successor: Node | None, now: int) -> Iterator[Finding]:
     if node.clones:
         yield _cloned(node)
     if node.status.state is not NodeState.READY:
-        yield _not_ready(view, node, successor)
+        yield _not_ready(view, node, successor, now)
         return
     engine_error = node.description.engine_error if node.description else ""
     for text in dict.fromkeys(filter(None, (node.status.message, engine_error))):
@@ -125,7 +125,7 @@ def _cloned(node: Node) -> Finding:
     )
 
 
-def _not_ready(view: View, node: Node, successor: Node | None) -> Finding:
+def _not_ready(view: View, node: Node, successor: Node | None, now: int) -> Finding:
     """Return the finding. `successor` is the ready node as which the same machine has joined again, if any."""
     volumes = (volume for volume in homed_on(view, node.id) if users_of(view, volume.spec.name))
     has_volumes = any(policy_of(view, volume.labels).waits for volume in volumes)
@@ -137,6 +137,16 @@ def _not_ready(view: View, node: Node, successor: Node | None) -> Finding:
     cause = f" ({node.status.message})" if node.status.message else ""
     if node.status.state is not NodeState.DOWN:
         return Finding(Code.NODE, Severity.WARNING, f"node has no session with the leader yet{cause}")
+    is_expired = node.role is Role.WORKER and 0 < node.certificate_expires_at <= now  # a manager renews its own
+    if is_expired and successor is None:
+        return Finding(
+            Code.NODE,
+            Severity.ERROR,
+            f"node is down, and its certificate has expired by the leader's clock: {effect}",
+            f"if it is gone for good, run `pyswarm node rm {node.id}`. Otherwise let it join again, which keeps its "
+            "id, labels and volumes. To print the command for it",
+            command="pyswarm join-token worker",
+        )
     if reports_engine_error(node) and (hang := hang_of(node)):
         return Finding(Code.NODE, Severity.ERROR, f"node is down{cause}: {effect}", hang.message)
     if node.status.relay_responds and is_silent(node) and not reports_engine_error(node):

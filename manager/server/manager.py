@@ -63,7 +63,7 @@ from proto.ca_pb2_grpc import add_NodeCAServicer_to_server
 from proto.dispatcher_pb2_grpc import add_DispatcherServicer_to_server
 from proto.raft_pb2_grpc import add_RaftServicer_to_server
 from proto.streams_pb2_grpc import add_StreamsServicer_to_server
-from raft import Leadership, Member, open_member
+from raft import Leadership, Member, open_member, replay_log
 
 _LEAD_TIMEOUT = 30.0
 _STOP_GRACE = 0.5
@@ -126,7 +126,7 @@ class Manager:
             self.store, self.control.invite_node, config.addr, OPEN_SECONDS * credentials.timeout_factor
         )
         self._sampler = UsageSampler(self.store, self.streams.open, clock, self._readings)
-        self.authority = Authority(self.store, replicator, self._raft, credentials, WallClock(), new_id)
+        self.authority = Authority(self.store, replicator, self._raft, credentials, WallClock(), new_id, self._read_log)
         self._roles = RoleManager(self.store, replicator, self._raft, self._dispatcher.is_worker)
         self._loop = LeaderLoop(
             self.store,
@@ -352,6 +352,11 @@ class Manager:
 
     def _wake_controllers(self) -> None:
         self._loop.wake()
+
+    def _read_log(self) -> Store:
+        store, config = Store(), self._config
+        with_log_key(config.log_keys, lambda key: replay_log(config.folder, self._credentials.identity, store, key))
+        return store
 
     def _only_root(self) -> bytes:
         return only_root(self.store.cluster, self._credentials.bundle.certificate)

@@ -19,11 +19,12 @@ async def call_any_manager(
     managers: Iterable[str],
     call: Callable[[grpc.aio.Channel], Awaitable[T]],
     is_final: Callable[[PyswarmError], bool] = lambda error: False,
+    address_of: Callable[[str], str] = lambda manager: manager,
 ) -> T:
     """Make `call` to one manager (host:port) after another, until a call succeeds.
 
     If a manager names the leader, call the leader next. Raise the first error for which `is_final` returns true, or the
-    last error if all calls fail.
+    last error if all calls fail. `address_of` returns the address at which a manager serves the call.
     """
     waiting = deque(managers)
     tried: set[str] = set()
@@ -34,7 +35,7 @@ async def call_any_manager(
             continue
         tried.add(address)
         try:
-            async with credentials.channel(address, MANAGER_NAME) as channel:
+            async with credentials.channel(address_of(address), MANAGER_NAME) as channel:
                 return await call(channel)
         except grpc.aio.AioRpcError as failure:
             last = error_of(failure)

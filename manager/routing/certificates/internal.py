@@ -4,7 +4,7 @@ Users add its root to their browsers. So it is not the root of the nodes, and na
 """
 
 import asyncio
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from ipaddress import ip_network
 
 from cryptography import x509
@@ -18,14 +18,15 @@ from core.model import Certificate
 from core.model.certificates import ROOT
 from core.settings.routes import INTERNAL_DOMAINS
 from identity.keys import key_pem, load_key, new_key
+from identity.root import ROOT_LIFETIME, root_validity
 from manager.routing.certificates.issuer import Issued
 from manager.routing.certificates.pem import leaf_of
 from manager.state.store import View
 
-ROOT_LIFETIME = timedelta(days=20 * 365)
-LIFETIME = timedelta(days=90)
-_BACKDATING = timedelta(hours=1)
-"""Lets clients with a slow clock accept a new certificate."""
+_DAY = 24 * 3600 * SECOND
+LIFETIME = 90 * _DAY
+_BACKDATING = 300 * _DAY
+"""Lets clients accept a certificate that was signed with a clock that is ahead. Some refuse more than 398 days."""
 _MAX_COMMON_NAME = 64
 _ORGANIZATION = x509.NameAttribute(NameOID.ORGANIZATION_NAME, "pyswarm")
 
@@ -56,8 +57,10 @@ def issue_root(root_id: str, former_key: bytes, now: int) -> Issued:
         permitted_subtrees=[x509.DNSName(domain) for domain in INTERNAL_DOMAINS],
         excluded_subtrees=[x509.IPAddress(ip_network(addresses)) for addresses in ("0.0.0.0/0", "::/0")],
     )
-    builder = _builder(name, name, key, now, ROOT_LIFETIME, is_root=True).add_extension(constraints, critical=True)
-    return Issued(builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM), key_pem(key))
+    begins, expires = root_validity(now)
+    builder = _builder(name, name, key, begins, expires, is_root=True).add_extension(constraints, critical=True)
+    chain = builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM)
+    return Issued(chain, key_pem(key), renew_at=expires - ROOT_LIFETIME // 3)
 
 
 def issue_leaf(host: str, root: Certificate, now: int) -> Issued:
@@ -65,17 +68,17 @@ def issue_leaf(host: str, root: Certificate, now: int) -> Issued:
     common_name = [x509.NameAttribute(NameOID.COMMON_NAME, host)] if len(host) <= _MAX_COMMON_NAME else []
     subject = x509.Name([_ORGANIZATION, *common_name])
     builder = (
-        _builder(subject, leaf_of(root.chain).subject, key, now, LIFETIME, is_root=False)
+        _builder(subject, leaf_of(root.chain).subject, key, now - _BACKDATING, now + LIFETIME, is_root=False)
         .add_extension(x509.SubjectAlternativeName([x509.DNSName(host)]), critical=False)
         .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key()), critical=False)
     )
-    return Issued(builder.sign(signer, hashes.SHA256()).public_bytes(Encoding.PEM), key_pem(key))
+    chain = builder.sign(signer, hashes.SHA256()).public_bytes(Encoding.PEM)
+    return Issued(chain, key_pem(key), renew_at=now + LIFETIME * 2 // 3)
 
 
 def _builder(
-    subject: x509.Name, issuer: x509.Name, key: EllipticCurvePrivateKey, now: int, lifetime: timedelta, is_root: bool
+    subject: x509.Name, issuer: x509.Name, key: EllipticCurvePrivateKey, begins: int, expires: int, is_root: bool
 ) -> x509.CertificateBuilder:
-    start = datetime.fromtimestamp(now // SECOND, UTC)
     usage = x509.KeyUsage(
         digital_signature=not is_root,
         content_commitment=False,
@@ -93,8 +96,8 @@ def _builder(
         .issuer_name(issuer)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
-        .not_valid_before(start - _BACKDATING)
-        .not_valid_after(start + lifetime)
+        .not_valid_before(datetime.fromtimestamp(begins // SECOND, UTC))
+        .not_valid_after(datetime.fromtimestamp(expires // SECOND, UTC))
         .add_extension(x509.BasicConstraints(ca=is_root, path_length=0 if is_root else None), critical=True)
         .add_extension(usage, critical=True)
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)

@@ -10,8 +10,7 @@ from core.model import Certificate
 class Issued:
     chain: bytes
     key: bytes = field(repr=False)
-    renew_at: int = 0
-    """0 for two thirds of the lifetime."""
+    renew_at: int
     directory: str = ""
 
 

@@ -9,6 +9,8 @@ from core.clock import SECOND, Clock
 from core.errors import PyswarmError
 from core.logs import logger
 from core.model import AcmeSettings, Certificate
+from core.model.certificates import INTERNAL
+from identity.root import EARLIEST_TIME
 from manager.routing.certificates.issuer import Issued, IssueError, Issuer
 from manager.routing.certificates.pem import show_time, with_chain
 from manager.routing.settings import router_of
@@ -16,12 +18,14 @@ from manager.state.replicator import Replicator
 from manager.state.store import Commit, Store, Transaction
 from manager.state.worklist import Timers
 
-_LONGEST_SLEEP = 60.0
+_LONGEST_SLEEP = 10.0
 """Seconds. The system's clock may jump, and does not stop while the machine is suspended."""
 _PAUSE = 1.0
 """Seconds between two attempts for one name if the first has stored nothing."""
 _FIRST_BACKOFF = 60 * SECOND
 _MAX_DOUBLINGS = 8
+_LONGEST_DELAY = 8 * 24 * 3600 * SECOND
+"""No failure delays the next attempt for so long."""
 
 log = logger("manager.certificates")
 
@@ -46,10 +50,14 @@ class IssuingLoop:
         unwatch = self._store.watch(self._take)
         try:
             self._take(Commit(0, restored=True))
+            now = self._clock.now()
             async with asyncio.TaskGroup() as group:
                 while True:
+                    before, now = now, self._clock.now()
+                    if now < before:  # the clock was set back
+                        self._take(Commit(0, restored=True))
                     self._wake.clear()
-                    for certificate_id in self._timers.take_due(self._clock.now()):
+                    for certificate_id in self._timers.take_due(now):
                         if certificate_id not in self._running:
                             self._running.add(certificate_id)
                             group.create_task(self._attempt(certificate_id))
@@ -74,7 +82,7 @@ class IssuingLoop:
     def _due_at(self, certificate: Certificate | None) -> int | None:
         if certificate is None or not certificate.is_used or certificate.spec.issuer not in self._issuers:
             return None
-        return max(certificate.renew_at, certificate.next_attempt, self._retries.get(certificate.id, 0))
+        return max(next_issue(certificate, self._clock.now()), self._retries.get(certificate.id, 0))
 
     def _schedule(self, certificate_id: str) -> None:
         due = self._due_at(self._store.get(Certificate, certificate_id))
@@ -130,10 +138,20 @@ class IssuingLoop:
         await self._replicator.update(lambda tx: _store_failure(tx, certificate.id, failure, settings))
 
 
+def next_issue(certificate: Certificate, now: int) -> int:
+    """Return when to issue or renew the certificate. Ignore stored times that come from a clock that was ahead."""
+    renew_at = certificate.renew_at
+    if certificate.spec.issuer == INTERNAL and EARLIEST_TIME < now < certificate.not_before:
+        renew_at = 0
+    elif now < certificate.not_after < renew_at:
+        renew_at = certificate.not_after - (certificate.not_after - certificate.not_before) // 3
+    is_delay_possible = certificate.next_attempt - now < _LONGEST_DELAY
+    return max(renew_at, certificate.next_attempt) if is_delay_possible else renew_at
+
+
 def _with_issued(certificate: Certificate, issued: Issued) -> Certificate:
     made = with_chain(certificate, issued.chain, issued.key)
-    renew_at = issued.renew_at or made.not_after - (made.not_after - made.not_before) // 3
-    return replace(made, renew_at=renew_at, directory=issued.directory)
+    return replace(made, renew_at=issued.renew_at, directory=issued.directory)
 
 
 def _store_success(tx: Transaction, renewed: Certificate) -> None:

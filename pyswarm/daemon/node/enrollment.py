@@ -35,7 +35,7 @@ from identity.channels import secure_channel
 from identity.credentials import Credentials
 from identity.keys import new_key_and_csr
 from identity.model import MANAGER_NAME
-from identity.root import root_digest
+from identity.root import issued_at, root_digest
 from identity.tokens import JoinToken, parse_token
 from proto import ca_pb2 as pb
 from proto.ca_pb2_grpc import BootstrapStub
@@ -45,6 +45,8 @@ TIMEOUT = 20.0
 """The time limit for each manager in seconds."""
 _RETRY = 0.5
 _MAX_ANSWER = 64 << 10
+_WRONG_DATES = (9, 10)
+"""OpenSSL's codes for a certificate that is not valid yet, and for one that has expired."""
 
 T = TypeVar("T")
 
@@ -139,7 +141,7 @@ async def _join_at(
             _check_root(address, root, parsed)
             await check_certificate_chain(address, root)
             check_port(response.data_path_port)
-            return await _request_certificate(address, root, request, unavailable, timeout_factor)
+            credentials = await _request_certificate(address, root, request, unavailable, timeout_factor)
     except TimeoutError:
         if unavailable:
             raise unavailable[-1] from None
@@ -147,6 +149,18 @@ async def _join_at(
             f"{_describe_address(address)} did not answer within {timeout:g} s: check the address, "
             "that the manager runs, and that no firewall drops the packets to these two TCP ports"
         ) from None
+    _check_issued(credentials, clock.now())
+    return credentials
+
+
+def _check_issued(credentials: Credentials, now: int) -> None:
+    """Raise FailedPrecondition for a certificate with which the node would be locked out once the clocks are right."""
+    if credentials.expires_at <= now:
+        raise FailedPrecondition(
+            f"this node's clock shows {show_date(now)}, but the leader's shows "
+            f"{show_date(issued_at(credentials.bundle.certificate))}: correct the clock that is wrong, run "
+            f"`pyswarm node rm {credentials.identity.node_id}` on a manager, and join again"
+        )
 
 
 async def _repeat(call: Callable[[], Awaitable[T]], kind: type[Unavailable], errors: list[Unavailable]) -> T:
@@ -201,8 +215,8 @@ def _check_dates(address: str, certificate: bytes, now: int) -> None:
     begins, expires = validity_of(load_certificate(certificate))
     if not begins <= now < expires:
         raise FailedPrecondition(
-            f"the certificate of {address} is valid from {_date(begins)} to {_date(expires)}, but this node's clock "
-            f"shows {_date(now)}: correct the clock that is wrong"
+            f"the certificate of {address} is valid from {show_date(begins)} to {show_date(expires)}, but this "
+            f"node's clock shows {show_date(now)}: correct the clock that is wrong"
         )
 
 
@@ -225,7 +239,12 @@ async def check_certificate_chain(address: str, root: bytes) -> None:
     context.check_hostname = False  # `_request_certificate` checks later that the server is a manager
     try:
         _, writer = await asyncio.open_connection(target.host, target.port, ssl=context)
-    except ssl.SSLCertVerificationError:
+    except ssl.SSLCertVerificationError as error:
+        if error.verify_code in _WRONG_DATES:
+            raise Unavailable(
+                f"the certificate of {address} or its root is not valid by this node's clock: correct the clock that "
+                "is wrong, and see `pyswarm info` on the manager"
+            ) from None
         raise PermissionDenied(
             f"the certificate of {address} was not issued by the token's cluster: another host may be intercepting "
             "the connection. The token was not sent. Check the address and the network before you try again"
@@ -327,5 +346,5 @@ def _describe_address(bootstrap: str) -> str:
     return f"{bootstrap} (where the manager at {manager} accepts new nodes)"
 
 
-def _date(nanoseconds: int) -> str:
+def show_date(nanoseconds: int) -> str:
     return datetime.fromtimestamp(nanoseconds // SECOND, UTC).strftime("%Y-%m-%d %H:%M UTC")

@@ -120,7 +120,7 @@ class Member:
         self._agent: Agent = self._new_agent(membership.managers, self._stream_server(engine))
         self._locker = Locker(keychain, Backoff(Random(), first=1.0, limit=30.0))
         self._role = self._new_role(bootstrap)
-        self._renewer = Renewer(credentials, keychain.save, self._ask, WallClock(), Random())
+        self.renewer = Renewer(credentials, keychain.save, self._ask, WallClock(), Random())
 
     def _open_networks(self) -> NodeNetworks | UnsupportedNetworks:
         node_id = self.identity.node_id
@@ -249,7 +249,7 @@ class Member:
 
     @property
     def _problems(self) -> tuple[str, ...]:
-        return tuple(filter(None, (self._role.problem, self._renewer.problem, self._locker.problem)))
+        return tuple(filter(None, (self._role.problem, self.renewer.problem, self._locker.problem)))
 
     @property
     def join_progress(self) -> str:
@@ -348,7 +348,7 @@ class Member:
             self._spawn("the watch of memory", watch)
         self._spawn("the check for hangs", lambda: self._agent.hangs.run(self._hang_checks))
         self._spawn("the report of attached containers", self.attachments.run)
-        self._spawn("the renewal of the certificate", self._renewer.run)
+        self._spawn("the renewal of the certificate", self.renewer.run)
         self._spawn("the change of this node's role", self._follow_certificate)
 
     async def stop(self) -> None:
@@ -470,7 +470,7 @@ class Member:
 
     def _on_info(self, info: dispatcher_pb2.SessionInfo) -> None:
         self._reported_managers = tuple(ManagerPeer(peer.node_id, peer.addr) for peer in info.managers)
-        self._renewer.set_wanted(Wanted(Role(info.node.role), info.certificate_issuer, info.root_ca))
+        self.renewer.set_wanted(Wanted(Role(info.node.role), info.certificate_issuer, info.root_ca))
 
     def _saved_certificate(self) -> dispatcher_pb2.HeldCertificate:
         """Describe the certificate on disk, because a newer one in memory could be lost in a crash."""

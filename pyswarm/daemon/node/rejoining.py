@@ -1,8 +1,12 @@
-"""Handles `join` on a node that is in the cluster already: it continues as the same node, with another manager."""
+"""Handles `join` on a node that is in the cluster already: it continues as the same node.
+
+The node gets the address of a manager, and a new certificate if its own has expired.
+"""
 
 import asyncio
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 
 from core.errors import PermissionDenied, Unavailable
 from core.model import Role
@@ -14,6 +18,7 @@ from pyswarm.daemon.node.clones import CloneGuard
 from pyswarm.daemon.node.joining import remotes_of
 from pyswarm.daemon.node.keychain import load_keychain
 from pyswarm.daemon.node.member import Member
+from pyswarm.daemon.node.renewal import ask_for_replacement
 from pyswarm.daemon.node.state import StateDir
 from pyswarm.daemon.node_api import AlreadyInSwarm, JoinRequest
 
@@ -21,11 +26,13 @@ _SESSION_SECONDS = 30.0
 
 
 def may_join_again(member: Member | None, guard: CloneGuard) -> bool:
-    """Return whether the node is a clone, or a worker that reaches no leader."""
+    """Return whether the node is a clone, has no valid certificate, or is a worker that reaches no leader."""
     if member is None:
         return guard.is_clone
-    is_refused = bool(member.removal) or member.is_clone
-    return member.identity.role is Role.WORKER and not member.connected and not is_refused
+    if member.removal or member.is_clone:
+        return False
+    is_lost_worker = member.identity.role is Role.WORKER and not member.connected
+    return is_lost_worker or not member.renewer.has_valid_certificate
 
 
 async def join_again(
@@ -40,6 +47,9 @@ async def join_again(
     membership = replace(membership, managers=(manager,))
     if member is None:  # `LocalNodeApi.resume` starts the Member at its next attempt
         await guard.take_over(membership, keychain.credentials)
+    elif not member.renewer.has_valid_certificate:
+        token = request.join_token.strip()
+        await member.renewer.renew_with(partial(ask_for_replacement, keychain.credentials, [manager], token))
     state.save(membership)
     if member is not None:
         member.add_manager(manager)
@@ -59,7 +69,7 @@ async def _own_manager(request: JoinRequest, credentials: Credentials) -> str:
 
     Raises AlreadyInSwarm if it belongs to another cluster, Unavailable if none answers, and InvalidArgument.
     """
-    parse_token(request.join_token.strip())  # the node's certificate replaces the token
+    parse_token(request.join_token.strip())  # only an expired certificate needs the token
     failures = []
     for remote in remotes_of(request):
         try:

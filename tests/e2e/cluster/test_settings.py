@@ -12,8 +12,7 @@ from typing import Any
 import pytest
 
 from core.clock import SECOND
-from identity.certificates import load_certificate, validity_of
-from identity.root import BACKDATE
+from identity.root import issued_at
 from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
 from tests.support.saved_credentials import load_credentials
 from tests.support.waiting import TIMEOUT, wait_for
@@ -87,8 +86,7 @@ def certificate_hours(cluster: Cluster, name: str) -> int:
     """Return the lifetime of the node's certificate in hours."""
     credentials = load_credentials(cluster.host(name).path(_STATE) / "certificates")
     assert credentials is not None
-    begins, expires = validity_of(load_certificate(credentials.bundle.certificate))
-    return (expires - begins - BACKDATE) // HOUR
+    return (credentials.expires_at - issued_at(credentials.bundle.certificate)) // HOUR
 
 
 def history_of(cluster: Cluster, service: str) -> list[Any]:

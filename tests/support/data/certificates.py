@@ -9,6 +9,9 @@ from pkgutil import iter_modules
 from typing import Any
 
 import grpc
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.serialization import Encoding
 from google.protobuf import descriptor_pool
 from google.protobuf.descriptor import MethodDescriptor
 
@@ -20,12 +23,19 @@ from core.transport.rpc import error_of
 from identity.access import AccessInterceptor
 from identity.channels import SERVER_OPTIONS
 from identity.credentials import Credentials
-from identity.keys import new_key_and_csr
+from identity.keys import key_pem, new_key, new_key_and_csr
 from identity.model import NodeIdentity
 from identity.root import create_root, issue
 
 HOUR = 3600 * SECOND
 DAY = 24 * HOUR
+
+
+def key_and_csr_of_0_6() -> tuple[bytes, bytes]:
+    """Return a key and a request like those of nodes before 0.7.0. Their certificates have a start date."""
+    key = new_key()
+    request = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([])).sign(key, hashes.SHA256())
+    return key_pem(key), request.public_bytes(Encoding.PEM)
 
 
 class Issuer:
@@ -44,8 +54,9 @@ class Issuer:
         cluster_id: str = "",
         now: int | None = None,
         lifetime: int = DAY,
+        with_start_date: bool = False,
     ) -> Credentials:
-        key, csr = new_key_and_csr()
+        key, csr = key_and_csr_of_0_6() if with_start_date else new_key_and_csr()
         identity = NodeIdentity(node_id or new_id(), role, cluster_id or self.cluster_id)
         issued = issue(self.root, self.key, csr, identity, self.now if now is None else now, lifetime)
         return Credentials(key, issued, self.root)

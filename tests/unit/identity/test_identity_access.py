@@ -49,7 +49,9 @@ def test_every_rpc_has_an_access_option() -> None:
 
 def test_only_bootstrapping_is_open_to_anyone() -> None:
     open_to_all = {method.path for method in all_methods() if required_access(method.path) == access_pb2.ANYONE}
-    assert open_to_all == {"/pyswarm.v1.Bootstrap/GetRootCA", "/pyswarm.v1.Bootstrap/IssueCertificate"}
+    assert open_to_all == {
+        f"/pyswarm.v1.Bootstrap/{name}" for name in ("GetRootCA", "IssueCertificate", "ReplaceCertificate")
+    }
 
 
 @pytest.mark.parametrize("method", KINDS.values(), ids=lambda method: method.path)

@@ -18,8 +18,8 @@ from core.model import Role
 from identity.certificates import read_leaf
 from identity.keys import MAX_CSR_SIZE, new_key_and_csr, requested_key
 from identity.model import NodeIdentity
-from identity.root import create_root, issue
-from tests.support.data.certificates import DAY, HOUR
+from identity.root import EARLIEST_TIME, create_root, issue, issued_at
+from tests.support.data.certificates import DAY, HOUR, key_and_csr_of_0_6
 
 NOW = 1_700_000_000 * SECOND
 IDENTITY = NodeIdentity("n" * 25, Role.WORKER, "c" * 25)
@@ -93,17 +93,18 @@ def test_CA_03_bad_requests_are_refused(request_pem: bytes, complaint: str) -> N
         issue(root, root_key, request_pem, IDENTITY, NOW, DAY)
 
 
-def test_CA_05_certificate_is_backdated_and_expires_as_requested() -> None:
+@pytest.mark.parametrize(("new_request", "start"), [(new_key_and_csr, 0), (key_and_csr_of_0_6, NOW - HOUR)])
+def test_CA_05_certificate_expires_as_requested_and_only_older_nodes_get_a_start_date(new_request, start: int) -> None:
     root, root_key = create_root(NOW)
-    leaf = read_leaf(issue(root, root_key, new_key_and_csr()[1], IDENTITY, NOW, 90 * DAY))
-    assert leaf.not_before == NOW - HOUR
-    assert leaf.expires_at == NOW + 90 * DAY
+    certificate = issue(root, root_key, new_request()[1], IDENTITY, NOW, 90 * DAY)
+    leaf = read_leaf(certificate)
+    assert (leaf.not_before, issued_at(certificate), leaf.expires_at) == (start, NOW, NOW + 90 * DAY)
 
 
 def test_CA_05_no_certificate_outlives_its_root() -> None:
     root, root_key = create_root(NOW)
     expiry = x509.load_pem_x509_certificate(root).not_valid_after_utc
-    late = NOW + 20 * 365 * DAY - DAY
+    late = int(expiry.timestamp()) * SECOND - DAY
     issued = x509.load_pem_x509_certificate(issue(root, root_key, new_key_and_csr()[1], IDENTITY, late, 90 * DAY))
     assert issued.not_valid_after_utc == expiry
     with pytest.raises(FailedPrecondition, match="root certificate has expired"):
@@ -111,9 +112,10 @@ def test_CA_05_no_certificate_outlives_its_root() -> None:
 
 
 def test_the_root_lasts_twenty_years_and_signs_only_certificates() -> None:
-    certificate = x509.load_pem_x509_certificate(create_root(NOW)[0])
-    assert certificate.not_valid_before_utc == moment(NOW - HOUR)
-    assert certificate.not_valid_after_utc == moment(NOW + 20 * 365 * DAY)
+    now = EARLIEST_TIME + DAY
+    certificate = x509.load_pem_x509_certificate(create_root(now)[0])
+    assert certificate.not_valid_before_utc == moment(0)
+    assert certificate.not_valid_after_utc == moment(now + 20 * 365 * DAY)
     assert certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
     usage = certificate.extensions.get_extension_for_class(x509.KeyUsage).value
     assert usage.key_cert_sign

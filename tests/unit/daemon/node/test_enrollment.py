@@ -359,10 +359,19 @@ async def test_tls_server_without_grpc_is_reported() -> None:
 async def test_wrong_clock_is_reported(off_by: int) -> None:
     issuer = Issuer()
     bootstrap = FakeBootstrap(issuer)
-    async with serving(bootstrap, issuer.credentials(role=Role.MANAGER)) as address:
+    async with serving(bootstrap, issuer.credentials(role=Role.MANAGER, with_start_date=True)) as address:
         with pytest.raises(FailedPrecondition, match="correct the clock that is wrong"):
             await try_join(new_token(issuer.root), address, now=issuer.now + off_by)
     assert bootstrap.requests == []
+
+
+async def test_join_fails_if_the_leader_signs_a_certificate_that_has_expired_already() -> None:
+    issuer = Issuer()
+    manager = issuer.credentials(role=Role.MANAGER)
+    issuer.now -= 200 * DAY
+    async with serving(FakeBootstrap(issuer), manager) as address:
+        with pytest.raises(FailedPrecondition, match=f"correct the clock that is wrong, run `pyswarm node rm {NODE}`"):
+            await try_join(new_token(issuer.root), address)
 
 
 async def test_clock_is_compared_with_the_managers_clock() -> None:

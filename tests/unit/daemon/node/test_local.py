@@ -41,6 +41,7 @@ class FakeMember:
         self.manager = SimpleNamespace(members=range(managers), control="control") if managers else None
         self.calls: list[str] = []
         self.keychain = SimpleNamespace(unlock_key=b"")
+        self.renewer = SimpleNamespace(has_valid_certificate=True)
         self.images = SimpleNamespace(last_copies=list)
         self.volumes = SimpleNamespace(homes=())
 

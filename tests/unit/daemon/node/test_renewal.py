@@ -10,6 +10,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from random import Random
+from unittest.mock import patch
 
 import grpc
 import pytest
@@ -26,11 +27,12 @@ from identity.credentials import Credentials
 from identity.files import NodeKeys, save
 from identity.keys import new_key_and_csr
 from identity.model import NodeIdentity, PemBundle
-from identity.root import BACKDATE, cross_sign, issue
+from identity.root import cross_sign, issue
 from proto import ca_pb2 as pb
 from proto.ca_pb2_grpc import NodeCAServicer, add_NodeCAServicer_to_server
+from pyswarm.daemon.node import renewal
 from pyswarm.daemon.node.renewal import Renewer, Wanted, ask_managers, renewal_time
-from tests.support.data.certificates import DAY, HOUR, Issuer
+from tests.support.data.certificates import DAY, HOUR, Issuer, key_and_csr_of_0_6
 from tests.support.fakes.clock import ManualClock
 from tests.support.saved_credentials import load_credentials
 from tests.support.waiting import eventually
@@ -41,7 +43,7 @@ NODE = "n" * 25
 @given(st.integers(HOUR, 400 * DAY), st.integers())
 def test_CA_05_renewal_is_due_after_50_to_80_percent_of_the_lifetime(life: int, seed: int) -> None:
     issued = 1_700_000_000 * SECOND
-    due = renewal_time(issued - BACKDATE, issued + life, Random(seed))
+    due = renewal_time(issued, issued + life, Random(seed))
     assert issued + life * 0.5 - 1 <= due <= issued + life * 0.8 + 1
 
 
@@ -167,13 +169,13 @@ async def test_CA_05_renewal_of_an_expired_certificate_is_retried(env: Environme
         await eventually("the certificate is renewed", lambda: env.credentials.expires_at > env.clock.now())
         await eventually("the problem is cleared", lambda: env.renewer.problem == "")
     assert env.authority.asked == 3
-    assert all("has expired" in problem and "join again" in problem for problem in problems if problem)
+    assert all("has expired" in problem and "pyswarm join-token worker" in problem for problem in problems if problem)
 
 
 async def test_CA_05_forward_clock_jump_triggers_renewal(env: Environment) -> None:
     async with env.running():
         await env.wait_until_idle()
-        env.clock.advance(20 * 365 * DAY - 200 * DAY)
+        env.clock.advance(10 * 365 * DAY)
         env.wake()
         await eventually("the certificate is renewed", lambda: env.credentials.expires_at > env.clock.now())
 
@@ -196,6 +198,32 @@ async def test_CA_05_renewal_is_retried_if_the_managers_clocks_are_behind(env: E
         await env.wait_for_paused_requests()
         env.clock.advance(-200 * DAY)
         await eventually("the problem is cleared", lambda: not env.renewer.problem)
+
+
+async def test_certificate_is_kept_if_the_new_one_has_expired_already(env: Environment) -> None:
+    old = env.credentials.bundle
+    env.authority.clock = ManualClock(env.clock.now() - 200 * DAY)
+    env.clock.advance(80 * DAY)
+    async with env.running():
+        problem = await eventually("a problem is reported", lambda: env.renewer.problem)
+        assert "correct the clock of this node or of the managers" in problem
+        await env.wait_for_paused_requests()
+        assert (env.credentials.bundle, load_credentials(env.folder)) == (old, None)
+        env.authority.clock = env.clock
+        await eventually("the certificate is renewed", lambda: env.credentials.bundle != old)
+
+
+async def test_certificate_is_kept_if_an_older_leader_signs_one_that_is_not_valid_yet(env: Environment) -> None:
+    old = env.credentials.bundle
+    key, csr = key_and_csr_of_0_6()
+    early = issue(env.issuer.root, env.issuer.key, csr, env.credentials.identity, env.clock.now() + 80 * DAY, DAY)
+
+    async def ask(_: bytes) -> pb.IssueCertificateResponse:
+        return pb.IssueCertificateResponse(certificate=early, root=env.issuer.root)
+
+    with patch.object(renewal, "new_key_and_csr", return_value=(key, csr)), pytest.raises(Unavailable, match="clock"):
+        await env.renewer.renew_with(ask)
+    assert env.credentials.bundle is old
 
 
 async def test_role_change_triggers_renewal(env: Environment) -> None:

@@ -104,7 +104,7 @@ async def test_CA_04_expired_certificate_is_refused(served: Served, method: Meth
 
 @each_rpc
 async def test_CA_04_certificate_that_is_not_valid_yet_is_refused(served: Served, method: Method) -> None:
-    early = served.issuer.credentials(MANAGER, Role.MANAGER, now=served.issuer.now + DAY)
+    early = served.issuer.credentials(MANAGER, Role.MANAGER, now=served.issuer.now + DAY, with_start_date=True)
     assert isinstance(await served.attempt(early, method), Unavailable)
 
 

@@ -76,7 +76,9 @@ async def create_cluster(clock: ManualClock) -> tuple[OneManager, Credentials]:
 
 @asynccontextmanager
 async def running(manager: OneManager, credentials: Credentials, clock: ManualClock) -> AsyncIterator[Running]:
-    authority = Authority(manager.store, manager.replicator, manager.consensus, credentials, clock, new_id)
+    authority = Authority(
+        manager.store, manager.replicator, manager.consensus, credentials, clock, new_id, lambda: manager.store
+    )
     interceptor = AccessInterceptor(lambda who, access: authorize(manager.store, who, access), clock)
     server = grpc.aio.server(interceptors=[interceptor], options=list(SERVER_OPTIONS))
     add_NodeCAServicer_to_server(NodeCAService(authority), server)

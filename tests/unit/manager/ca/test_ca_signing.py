@@ -118,7 +118,6 @@ async def test_CA_05_cluster_setting_decides_the_certificates_lifetime(manager: 
         await manager.change(lambda tx, changed=changed: tx.update(changed))  # type: ignore[misc]
         leaf = read_leaf((await joined(manager, clock, token, new_id())).certificate)
         assert leaf.expires_at == clock.now() + life
-        assert leaf.not_before == clock.now() - HOUR
 
 
 async def test_renewal_uses_the_nodes_present_role(manager: OneManager, clock: ManualClock) -> None:
@@ -166,6 +165,14 @@ async def test_manager_can_issue_itself_a_certificate_valid_for_a_day(manager: O
         reissue(manager.store, worker, CSR, clock.now())
 
 
+async def test_manager_whose_clock_is_behind_keeps_the_expiry_of_its_certificate(
+    manager: OneManager, clock: ManualClock
+) -> None:
+    held = read_leaf((await joined(manager, clock, manager.cluster.root_ca.manager_token)).certificate)
+    issued = reissue(manager.store, NODE, CSR, clock.now() - 200 * DAY, held.expires_at)
+    assert read_leaf(issued.certificate).expires_at == held.expires_at
+
+
 def test_first_manager_gets_a_certificate_without_a_store(clock: ManualClock) -> None:
     cluster = new_cluster(clock.now(), new_id)
     node, issued = first_manager(cluster, NODE, CSR, Availability.PAUSE, clock.now())
@@ -187,31 +194,20 @@ def test_new_clusters_have_different_secrets(clock: ManualClock) -> None:
     assert "SWMTKN" not in repr(one)
 
 
-async def test_CA_10_removed_node_stays_listed_until_all_its_certificates_expire(
-    manager: OneManager, clock: ManualClock
-) -> None:
-    first = await joined(manager, clock, manager.cluster.root_ca.manager_token)
-    shorter = replace(manager.cluster, spec=ClusterSpec(node_cert_expiry=HOUR))
-    await manager.change(lambda tx: tx.update(shorter))
-    await renewed(manager, clock)
-    cluster = with_removed_node(manager.cluster, manager.node(NODE), clock.now())
-    assert cluster.removed_nodes[NODE] == read_leaf(first.certificate).expires_at + 7 * DAY
-
-
-def test_CA_10_removed_node_is_listed_for_a_week_after_its_certificate_expires(clock: ManualClock) -> None:
+def test_CA_10_clock_that_is_ahead_drops_no_node_from_a_short_list_of_removed_nodes(clock: ManualClock) -> None:
     cluster = new_cluster(clock.now(), new_id)
-    node = Node("a" * 25, certificate_expires_at=clock.now() + 90 * DAY)
-    cluster = with_removed_node(cluster, node, clock.now())
-    assert cluster.removed_nodes == {node.id: clock.now() + 97 * DAY}
+    for node in (Node("w" * 25, never_manager=True), Node("m" * 25)):
+        cluster = with_removed_node(cluster, node, clock.now())
+    cluster = with_removed_node(cluster, Node("x" * 25), clock.now() + 3650 * DAY)
+    assert set(cluster.removed_nodes) == {"w" * 25, "m" * 25, "x" * 25}
 
-    clock.advance(97 * DAY - 1)
-    cluster = with_removed_node(cluster, Node("b" * 25, certificate_expires_at=1), clock.now())
-    assert set(cluster.removed_nodes) == {"a" * 25, "b" * 25}
-    assert cluster.removed_nodes["b" * 25] == clock.now() + 7 * DAY
-    clock.advance(1)
-    cluster = with_removed_node(cluster, Node("c" * 25), clock.now())
-    assert set(cluster.removed_nodes) == {"b" * 25, "c" * 25}
-    assert cluster.removed_nodes["c" * 25] == clock.now() + 97 * DAY
+
+def test_CA_10_clock_that_is_ahead_drops_no_former_manager_from_a_long_list(clock: ManualClock) -> None:
+    workers = {new_id(): clock.now() + 97 * DAY for _ in range(5000)}
+    cluster = replace(new_cluster(clock.now(), new_id), removed_nodes=workers)
+    cluster = with_removed_node(cluster, Node("m" * 25), clock.now())
+    cluster = with_removed_node(cluster, Node("x" * 25), clock.now() + 3650 * DAY)
+    assert set(cluster.removed_nodes) == {"m" * 25, "x" * 25}
 
 
 def test_removed_worker_is_listed_for_only_a_week_if_the_list_is_long(clock: ManualClock) -> None:

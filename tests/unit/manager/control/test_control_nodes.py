@@ -174,7 +174,7 @@ async def test_ROL_02_removed_node_is_recorded_and_its_tasks_are_orphaned(world:
     service = await world.create()
     node = await world.add_node("w1", state=NodeState.DOWN)
     expires = world.clock.now() + 30 * DAY
-    await world.change(lambda tx: tx.update(replace(node, certificate_expires_at=expires)))
+    await world.change(lambda tx: tx.update(replace(node, certificate_expires_at=expires, never_manager=True)))
     await world.add_task("running", service, "w1")
     await world.add_task("done", service, "w1", TaskState.COMPLETE)
     await world.add_task("elsewhere", service, "w2")

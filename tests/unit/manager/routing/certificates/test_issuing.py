@@ -10,13 +10,15 @@ from pathlib import Path
 
 import pytest
 
-from core.clock import SECOND, WallClock
+from core.clock import SECOND, Clock, WallClock
 from core.model import AcmeSettings, Certificate, CertificateSpec, RouterSpec
 from core.model.certificates import ACME, INTERNAL, ROOT
+from manager.routing.certificates import issuing
 from manager.routing.certificates.internal import InternalIssuer, issue_leaf, issue_root
 from manager.routing.certificates.issuer import Issued, IssueError, Issuer
-from manager.routing.certificates.issuing import IssuingLoop
+from manager.routing.certificates.issuing import IssuingLoop, next_issue
 from manager.routing.settings import change_router
+from tests.support.fakes.clock import ManualClock
 from tests.support.memory.one_manager import OneManager
 from tests.support.waiting import eventually
 
@@ -43,9 +45,10 @@ class Leader(OneManager):
         return self.store.named(Certificate, name)
 
     @asynccontextmanager
-    async def leading(self, acme: Issuer | None = None) -> AsyncIterator[None]:
-        issuers = {INTERNAL: InternalIssuer(self.store, WallClock())} | ({ACME: acme} if acme else {})
-        task = asyncio.create_task(IssuingLoop(self.store, self.replicator, WallClock(), issuers).run())
+    async def leading(self, acme: Issuer | None = None, clock: Clock | None = None) -> AsyncIterator[None]:
+        clock = clock or WallClock()
+        issuers = {INTERNAL: InternalIssuer(self.store, clock)} | ({ACME: acme} if acme else {})
+        task = asyncio.create_task(IssuingLoop(self.store, self.replicator, clock, issuers).run())
         try:
             yield
         finally:
@@ -177,6 +180,43 @@ def test_internal_certificate_passes_strict_verification(tmp_path: Path, name: s
 def test_root_is_not_valid_for_other_names(tmp_path: Path, name: str) -> None:
     with pytest.raises(ssl.SSLCertVerificationError, match="permitted subtree violation"):
         handshake(tmp_path, ROOT_CERTIFICATE.chain, issue_leaf(name, ROOT_CERTIFICATE, NOW), name)
+
+
+@pytest.mark.parametrize("root_signed_at", [0, NOW + 3650 * DAY], ids=["1970", "ten years ahead"])
+def test_internal_certificates_from_a_wrong_clock_are_accepted(tmp_path: Path, root_signed_at: int) -> None:
+    root = as_stored(issue_root("root", b"", root_signed_at))
+    handshake(tmp_path, root.chain, issue_leaf("a.test", root, NOW + 80 * DAY), "a.test")
+
+
+async def test_internal_certificate_is_replaced_when_a_clock_that_was_years_ahead_is_corrected(
+    leader: Leader, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(issuing, "_LONGEST_SLEEP", 0.01)
+    clock = ManualClock(NOW + 3650 * DAY)
+    async with leader.leading(clock=clock):
+        await leader.need(ROOT, issuer=INTERNAL)
+        root = await eventually("the root is issued", lambda: leader[ROOT].chain)
+        await leader.need("a.test", issuer=INTERNAL)
+        await eventually("it is issued", lambda: leader["a.test"].not_before > NOW)
+        clock.advance(-3650 * DAY)
+        await eventually("it is valid", lambda: leader["a.test"].not_before < NOW < leader["a.test"].not_after)
+    assert leader[ROOT].chain == root
+
+
+@pytest.mark.parametrize(
+    ("issuer", "stored", "now", "expected"),
+    [
+        pytest.param(ACME, {"renew_at": NOW + 200 * DAY}, NOW, NOW + 60 * DAY, id="renewal after the expiry"),
+        pytest.param(ACME, {"renew_at": NOW + 200 * DAY}, NOW + 199 * DAY, NOW + 200 * DAY, id="clock still ahead"),
+        pytest.param(ACME, {"next_attempt": NOW + 80 * DAY}, NOW, NOW + 60 * DAY, id="impossible backoff"),
+        pytest.param(ACME, {"next_attempt": NOW + 67 * DAY}, NOW + 60 * DAY, NOW + 67 * DAY, id="rate limit"),
+        pytest.param(ACME, {}, NOW - DAY, NOW + 60 * DAY, id="no order because the clock is behind"),
+        pytest.param(INTERNAL, {}, DAY, NOW + 60 * DAY, id="no replacement in 1970"),
+    ],
+)
+def test_times_from_a_wrong_clock_do_not_delay_a_renewal(issuer: str, stored: dict, now: int, expected: int) -> None:
+    times = {"not_before": NOW, "renew_at": NOW + 60 * DAY, "not_after": NOW + 90 * DAY} | stored
+    assert next_issue(Certificate("a", spec=CertificateSpec("a", issuer=issuer), **times), now) == expected
 
 
 def test_clients_with_the_former_root_accept_its_renewal(tmp_path: Path) -> None:

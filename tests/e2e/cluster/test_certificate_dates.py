@@ -1,0 +1,156 @@
+"""Certificates under wrong clocks, and after a long time without power.
+
+libfaketime steps the clock of a whole daemon, also for its TLS libraries and its relay, as on a real server.
+"""
+
+import sys
+import time
+from pathlib import Path
+
+import pytest
+
+from core.clock import SECOND
+from identity.root import issued_at
+from pyswarm.common.socket_path import DEFAULT_SOCKET
+from pyswarm.daemon.node.state import DEFAULT_STATE_DIR, NODE_FILE
+from tests.support.lab.cluster import LONG_HEARTBEAT, Cluster, ignoring_errors, new_hosts
+from tests.support.lab.volumes import volumes
+from tests.support.saved_credentials import load_credentials
+from tests.support.servers.versions import PROJECT, RELEASE_0_6, unpack
+from tests.support.waiting import wait_for
+
+pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.programs("faketime"), pytest.mark.timeout(900)]
+DAY = 24 * 3600 * SECOND
+_CLOCK = "/run/clock"
+
+
+def set_clock(cluster: Cluster, name: str, days: int) -> None:
+    clock = cluster.host(name).path(_CLOCK)
+    new = clock.with_name("clock.new")
+    new.write_text(f"{days:+}d\n")
+    new.replace(clock)
+
+
+def start(cluster: Cluster, name: str, days: int = 0, source: Path = PROJECT) -> None:
+    """Start the host's daemon with a clock that is `days` ahead."""
+    set_clock(cluster, name, days)
+    variables = {
+        "LD_PRELOAD": next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")),
+        "FAKETIME_TIMESTAMP_FILE": _CLOCK,
+        "FAKETIME_CACHE_DURATION": 1,
+        "FAKETIME_DONT_FAKE_MONOTONIC": 1,
+        "NO_FAKE_STAT": 1,
+        "PYTHONPATH": source,
+    }
+    launch = f"from pyswarm.daemon.launch import detached; detached({DEFAULT_SOCKET!r})"
+    settings = (f"{key}={value}" for key, value in variables.items())
+    cluster.host(name).run("env", *settings, sys.executable, "-P", "-c", launch)
+    wait_for(f"the daemon of {name} answers", cluster.api(name).is_up)
+
+
+def power_off_for(cluster: Cluster, days: int) -> None:
+    node_file = f"{DEFAULT_STATE_DIR}/{NODE_FILE}"
+    for host in cluster.hosts:
+        host.run("mv", node_file, f"{node_file}.hidden")  # or the boot would start a daemon with the machine's clock
+        host.poweroff()
+    for host in cluster.hosts:
+        host.boot()
+        host.wait_for_engine()
+        host.run("mv", f"{node_file}.hidden", node_file)
+        start(cluster, host.name, days)
+
+
+def wait_for_early_certificate(cluster: Cluster, name: str) -> None:
+    def signed_at() -> int:
+        credentials = load_credentials(cluster.host(name).path("/var/lib/pyswarm/certificates"))
+        assert credentials is not None
+        return issued_at(credentials.bundle.certificate)
+
+    wait_for(f"{name} has renewed by the wrong clock", lambda: signed_at() > time.time_ns() + DAY, timeout=180)
+
+
+def wait_for_sessions(cluster: Cluster, *names: str) -> None:
+    """Wait for the nodes' own view, because a leader shows a node as ready until its heartbeats are overdue."""
+
+    def is_connected(name: str) -> bool:
+        return not cluster.error(name) and "has not reached a leader" not in cluster.pyswarm(name, "info")
+
+    for name in names:
+        wait_for(f"{name} has a session", ignoring_errors(lambda name=name: is_connected(name)), timeout=180)
+
+
+@pytest.mark.parametrize("version", ["current", "0.6.0"])
+def test_cluster_is_ready_after_the_only_managers_clock_was_ahead(tmp_path: Path, version: str) -> None:
+    """The worker's clock is wrong too if it has 0.6.0, so that both nodes store certificates that are not valid yet."""
+    source = PROJECT if version == "current" else unpack(RELEASE_0_6, tmp_path / "released")
+    wrong = ["m1"] if version == "current" else ["m1", "w1"]
+    with new_hosts(managers=1, workers=1) as cluster:
+        for name in ("m1", "w1"):
+            start(cluster, name, source=source)
+        cluster.form(*LONG_HEARTBEAT)
+        cluster.serve("web", 2, 8080)
+        for name in wrong:
+            set_clock(cluster, name, 80)
+        for name in wrong:
+            wait_for_early_certificate(cluster, name)
+        for name in wrong:
+            set_clock(cluster, name, 0)
+
+        for name in ("m1", "w1"):
+            cluster.stop_daemon(name)
+            start(cluster, name)
+        wait_for_sessions(cluster, "m1", "w1")
+        cluster.wait_ready(2)
+        cluster.check_runs_tasks("w1")
+
+
+def test_nodes_connect_while_their_clocks_are_years_behind_and_after_they_were_years_ahead() -> None:
+    with new_hosts(managers=1, workers=1) as cluster:
+        start(cluster, "m1", 3650)
+        start(cluster, "w1", -3650)
+        cluster.form(*LONG_HEARTBEAT)
+        for name in ("m1", "w1"):
+            cluster.stop_daemon(name)
+            start(cluster, name)
+        wait_for_sessions(cluster, "m1", "w1")
+        cluster.check_runs_tasks("w1")
+
+
+@pytest.mark.parametrize(("managers", "is_locked"), [(1, False), (3, True)], ids=["one manager", "three with autolock"])
+def test_cluster_returns_after_a_year_without_power(managers: int, is_locked: bool) -> None:
+    with new_hosts(managers, workers=1) as cluster:
+        names = [host.name for host in cluster.hosts]
+        cluster.form(*LONG_HEARTBEAT, f"--autolock={str(is_locked).lower()}")
+        unlock_key = cluster.pyswarm("m1", "unlock-key", "-q").encode() if is_locked else b""
+        cluster.pyswarm("m1", "node", "update", "--label-add", "disk=ssd", "w1")
+        write = "test -e /data/row || echo $RANDOM$RANDOM >/data/row; exec sleep 1d"
+        placed = ("--constraint", "node.labels.disk==ssd", "--mount", "source=data,target=/data")
+        cluster.pyswarm(
+            "m1", "service", "create", "--name=db", "--no-resolve-image", *placed, "busybox", "sh", "-c", write
+        )
+
+        def state() -> object:
+            nodes = {name: (node["ID"], node["Spec"]) for name, node in cluster.nodes().items()}
+            return nodes, volumes(cluster)["data"]["ID"], cluster.pyswarm("m1", "exec", "db", "cat", "/data/row")
+
+        before = state()
+        (task,) = cluster.running("db")
+        power_off_for(cluster, days=365)
+
+        for name in names[:-1] if is_locked else ():
+            cluster.pyswarm(name, "unlock", input=unlock_key)
+        wait_for_sessions(cluster, *names[:-1])
+        assert "`pyswarm join-token worker`" in cluster.error("w1")
+        wait_for(
+            "status names the command",
+            lambda: "pyswarm join-token worker" in cluster.pyswarm("m1", "status", check=False),
+            timeout=180,
+        )
+        print(cluster.pyswarm("m1", "status", check=False), cluster.error("w1"))
+        printed = cluster.pyswarm("m1", "join-token", "worker")
+        command = next(line.split() for line in printed.splitlines() if "--token" in line)
+        cluster.pyswarm("w1", *command[1:])
+
+        cluster.wait_ready(len(names))
+        wait_for("a new task runs", lambda: any(new["ID"] != task["ID"] for new in cluster.running("db")))
+        assert state() == before

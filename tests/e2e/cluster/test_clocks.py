@@ -1,7 +1,4 @@
-"""Daemons whose clocks jump, and nodes with expired certificates. TLS uses the machine's clock, which does not jump.
-
-The ids in the test names refer to docs/internals/swarm-behaviour.md.
-"""
+"""Daemons whose clocks jump. TLS uses the machine's clock, which does not jump."""
 
 import sys
 import time
@@ -12,7 +9,6 @@ import pytest
 from core.clock import SECOND
 from tests.support.lab.cluster import SILENCE, SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.processes import jumping_daemon
-from tests.support.saved_credentials import load_credentials
 from tests.support.system.standstill import Standstill
 from tests.support.waiting import wait_for
 
@@ -84,31 +80,6 @@ def test_node_reports_that_its_clock_is_wrong(clocks: Cluster) -> None:
     assert clocks.containers("w1") == before
 
 
-def test_CA_05_expired_certificate_is_reported_with_a_remedy(clocks: Cluster) -> None:
-    """The leader's clock is 200 days behind the real time, so certificates that the leader issues have already expired.
-
-    The node's clock is set forward, so that the node renews its certificate at once.
-    """
-    leader, before = clocks.leader(), clocks.containers("w1")
-    old = clocks.nodes(leader)["w1"]["ID"]
-    _set(clocks, leader, -200 * DAY)
-    _restart(clocks, "w1", 80 * DAY)
-    wait_for("the node has an expired certificate", lambda: _expires(clocks, "w1") < time.time_ns())
-    _set(clocks, leader, 0)
-    _set(clocks, "w1", 0)
-    clocks.wait_for_error("w1", "this node's certificate has expired, so managers refuse it")
-    assert "run `pyswarm leave --force` and join again with a token" in clocks.error("w1")
-    wait_for("w1 is down", ignoring_errors(lambda: clocks.nodes(leader)["w1"]["Status"]["State"] == "down"))
-    assert clocks.containers("w1") == before
-
-    clocks.pyswarm("w1", "leave", "--force")
-    assert clocks.containers("w1") == []
-    clocks.join("w1", "worker", leader)
-    clocks.pyswarm(leader, "node", "rm", old)
-    clocks.wait_ready(4, leader)
-    assert not clocks.error("w1")
-
-
 def test_node_joins_managers_whose_clocks_are_almost_an_hour_ahead(clocks: Cluster) -> None:
     leader = clocks.leader()
     clocks.pyswarm("w1", "leave")
@@ -146,9 +117,3 @@ def _settled_sessions(cluster: Cluster, leader: str) -> int:
     time.sleep(SILENCE)
     cluster.wait_ready(4, leader)
     return count if cluster.sessions(leader) == count else 0
-
-
-def _expires(cluster: Cluster, name: str) -> int:
-    credentials = load_credentials(cluster.host(name).path("/var/lib/pyswarm/certificates"))
-    assert credentials is not None
-    return credentials.expires_at

@@ -18,7 +18,7 @@ from core.faults import keep_running
 from core.logs import logger
 from core.model import IngressAck, IngressNetwork, IngressState, PortError, Protocol, PublishedPort
 from identity.credentials import Credentials
-from ingress import control, health, process
+from ingress import control, health, process, saved_state
 from ingress.channel import Channel
 from ingress.control import Message, Settings
 from ingress.dns_sync import RelayDNS
@@ -29,6 +29,7 @@ from ingress.plan import (
     EMPTY,
     START_TIME,
     Plan,
+    avoiding,
     difference,
     plan,
     targets,
@@ -48,6 +49,7 @@ REPLACE_DRAIN = 60 * SECOND
 """Time after which a replaced relay closes its remaining connections."""
 LONGEST_PATH = 107
 """The maximum length of a Unix socket's path in bytes."""
+_STATE_SUFFIX = ".state"
 
 log = logger("ingress")
 
@@ -94,6 +96,9 @@ class RelayPorts:
         """Calls `_forward` again when another task reaches the age START_TIME."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._state = IngressState()
+        self._state_file = path.with_suffix(_STATE_SUFFIX)
+        self._saved: IngressState | None = None
+        """The state that the previous daemon has given to the running relay."""
         self._wanted: Plan | None = None
         """The plan for the newest state; None before the first call of `apply`."""
         self._planned = asyncio.Event()
@@ -130,7 +135,7 @@ class RelayPorts:
         Raises Unavailable if the relay ends, and DeadlineExceeded if it does not answer in time.
         """
         self._state = state
-        self._wanted = plan(state, self._credentials.identity.node_id)._replace(drained=health.drained_ports(state))
+        self._update_plan()
         self._planned.set()
         await self._connected.wait()
         async with self._lock:
@@ -144,11 +149,28 @@ class RelayPorts:
 
         Return why the kernel cannot forward connections, or an empty string.
         """
+        before = self._unusable
         self._network = network
-        if not self._planned.is_set():  # until the first `apply`, the kernel keeps the rules of the previous daemon
-            return ""
+        if not self._planned.is_set():  # the kernel still has the rules of the previous daemon
+            if self._saved is None or network is None:
+                return ""
+            self._state = self._saved
+            self._planned.set()
         await self._forward()
+        if self._unusable != before or self._wanted is None:
+            self._update_plan()
+            async with self._lock:
+                with suppress(Unavailable, DeadlineExceeded):  # a new relay gets the plan when it starts
+                    await self._send_plan()
         return self.kernel.problem
+
+    @property
+    def _unusable(self) -> frozenset[str]:
+        return self._network.unusable if self._network is not None else frozenset()
+
+    def _update_plan(self) -> None:
+        found = plan(avoiding(self._state, self._unusable), self._credentials.identity.node_id)
+        self._wanted = found._replace(drained=health.drained_ports(self._state))
 
     async def _forward(self) -> None:
         """Let the kernel forward the ports that the relay has reserved, and those that are taken over."""
@@ -168,7 +190,7 @@ class RelayPorts:
             self._timer = loop.call_later(delay, self._forward_soon)
         unbound = {error.binding for error in self._unbound} - {port.binding for port in taken_over}
         left_out = unbound | health.drained_ports(self._state)
-        found = targets(self._state, self._network, ages, node_id)
+        found = targets(avoiding(self._state, self._unusable), self._network, ages, node_id)
         starting = {self._network.tasks.get(task, "") for task, age in ages.items() if age < START_TIME} - {""}
         await self.kernel.apply(
             {port: tasks for port, tasks in found.items() if port not in left_out}, self._network, starting
@@ -211,6 +233,8 @@ class RelayPorts:
             await asyncio.wait([self._supervisor, *self._tasks])
         if kill:
             await end_relay(self._path)
+        elif self._planned.is_set():
+            saved_state.save(self._state_file, self._state)
         self._disconnect()
 
     async def _supervise(self) -> None:
@@ -282,6 +306,7 @@ class RelayPorts:
         else:
             if hello.get("version") == control.VERSION and hello.get("settings") == list(self._settings):
                 log.info("running relay adopted", pid=channel.relay_pid, plan_version=hello.get("plan_version"))
+                self._saved = saved_state.load(self._state_file, hello.get("plan_version"))
                 return True
             if self._wanted is None:
                 channel.close()
@@ -337,7 +362,8 @@ class RelayPorts:
 
 
 async def end_relay(path: Path) -> None:
-    """End the relay whose control socket is `path`, if one runs."""
+    """End the relay whose control socket is `path`, if one runs, and delete its saved state."""
+    path.with_suffix(_STATE_SUFFIX).unlink(missing_ok=True)
     try:
         channel = await Channel.connect(path, _log_event)
     except OSError:

@@ -3,7 +3,8 @@
 The relay process imports this module, so import no large modules here.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
@@ -61,6 +62,17 @@ class Plan(NamedTuple):
 EMPTY = Plan(0, {}, {}, frozenset())
 
 
+def avoiding(state: IngressState, task_ids: Collection[str]) -> IngressState:
+    """Return the state without these tasks, except on the ports that have no other task."""
+    if not task_ids:
+        return state
+    ports = []
+    for port in state.ports:
+        others = tuple(backend for backend in port.backends if backend.task_id not in task_ids)
+        ports.append(replace(port, backends=others) if others else port)
+    return replace(state, ports=tuple(ports))
+
+
 def plan(state: IngressState, node_id: str) -> Plan:
     """Return the plan of the node's relay. It has no SCTP ports, because only the kernel can forward SCTP.
 
@@ -116,9 +128,9 @@ def targets(state: IngressState, network: IngressNetwork, ages: Mapping[str, flo
     `ages` maps task IDs to seconds. A task younger than START_TIME gets no connections yet if the port has a
     task that is more than START_TIME older.
 
-    If the node's link loses large VXLAN packets, the relay serves the TCP ports that have no task on this node.
+    If the node's link loses VXLAN packets, the relay serves the TCP ports that have no task on this node.
 
-    A node with a router uses only its own, because it does not learn of lost nodes while all managers are down.
+    A node with a router uses only its own, which saves a hop, and avoids lost nodes even while the daemon is stopped.
     """
     found: dict[Binding, tuple[Target, ...]] = {}
     others = set()

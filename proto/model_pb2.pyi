@@ -5104,6 +5104,7 @@ class NetworkPeer(_message.Message):
     TUNNEL_FIELD_NUMBER: _builtins.int
     PROBED_HOST_FIELD_NUMBER: _builtins.int
     SERVES_OLD_CLIENTS_FIELD_NUMBER: _builtins.int
+    RESPONDS_TO_PROBES_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     node_id: _builtins.str
     node_addr: _builtins.str
@@ -5112,6 +5113,7 @@ class NetworkPeer(_message.Message):
     is_router: _builtins.bool
     probed_host: _builtins.str
     serves_old_clients: _builtins.bool
+    responds_to_probes: _builtins.bool
     @_builtins.property
     def addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -5132,10 +5134,11 @@ class NetworkPeer(_message.Message):
         tunnel: Global___Tunnel | None = ...,
         probed_host: _builtins.str = ...,
         serves_old_clients: _builtins.bool = ...,
+        responds_to_probes: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["tunnel", b"tunnel"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "is_router", b"is_router", "names", b"names", "node_addr", b"node_addr", "node_id", b"node_id", "probed_host", b"probed_host", "serves_old_clients", b"serves_old_clients", "service_id", b"service_id", "serving", b"serving", "task_id", b"task_id", "tunnel", b"tunnel"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "is_router", b"is_router", "names", b"names", "node_addr", b"node_addr", "node_id", b"node_id", "probed_host", b"probed_host", "responds_to_probes", b"responds_to_probes", "serves_old_clients", b"serves_old_clients", "service_id", b"service_id", "serving", b"serving", "task_id", b"task_id", "tunnel", b"tunnel"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

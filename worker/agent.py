@@ -25,7 +25,7 @@ from core.model import (
     TaskStatus,
 )
 from core.model.router_messages import RouterProxy
-from core.model.status import ReportCode
+from core.model.status import LINK_FAULTS
 from core.timing import AgentTiming, Timeouts
 from proto import dispatcher_pb2 as pb
 from proto.streams_pb2 import StreamInvitation
@@ -186,6 +186,10 @@ class Agent:
     def has_assignments(self) -> bool:
         return self._worker.has_assignments
 
+    def has_ended(self, task_id: str) -> bool:
+        manager = self._worker.tasks.get(task_id)
+        return manager is not None and manager.status.state > TaskState.RUNNING
+
     def find_task(self, task_id: str) -> Task | None:
         """Return the task with the later of its statuses on this node and on the managers; None if it is unknown."""
         manager = self._worker.tasks.get(task_id)
@@ -307,7 +311,7 @@ class Agent:
         self._standbys.follow(managers, timing)
         is_drained = Availability(info.node.spec.availability) is Availability.DRAIN
         reports = self._node.description.reports  # each change of them opens a new session
-        is_lossy = any(item.code == ReportCode.LARGE_PACKETS and not item.ids for item in reports)
+        is_lossy = any(item.code in LINK_FAULTS and not item.ids for item in reports)
         self._ports.set_node_state(is_drained, is_lossy)
         self._on_info(info)
 

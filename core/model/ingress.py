@@ -54,7 +54,7 @@ class IngressState:
     is_drained: bool = False
     """Whether the node that applies the state is drained. The node sets this itself."""
     is_lossy: bool = False
-    """Whether that node loses large packets with all nodes that it probes. The node sets this too."""
+    """Whether that node loses large packets, or all packets, with all its partners. The node sets this too."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,6 +96,8 @@ class IngressNetwork:
     """Maps task ids to IPv4 addresses."""
     nodes: Mapping[str, str]
     """Maps node ids to addresses."""
+    unusable: frozenset[str] = frozenset()
+    """The ids of the tasks that this node does not reach, or that have ended without a leader's notice."""
 
 
 class PublishedPorts(TypingProtocol):

@@ -8,8 +8,8 @@ from hashlib import sha256
 from core.model.meta import Meta
 from core.model.tunnels import Tunnel, TunnelReport
 
-PROBES = "probes"
-"""The network feature of a node that exchanges probes of the UDP port for VXLAN."""
+PROBES = "probe-responses"
+"""The network feature of a node whose kernel responds to probes. Versions before 0.7.0 have other probes."""
 
 
 class DataPathState(StrEnum):
@@ -150,6 +150,8 @@ class NetworkPeer:
     """If set, the peer is the node with this hostname, and exchanges probes with the node that receives the peer."""
     serves_old_clients: bool = False
     """Whether the container gets the connections of `NetworkService.old_clients`."""
+    responds_to_probes: bool = False
+    """Whether the peer's node does. It is set only for tasks and partners."""
 
     @property
     def is_ingress_endpoint(self) -> bool:

@@ -1,8 +1,8 @@
-"""Findings about lost large packets, and about the tasks on impaired nodes."""
+"""Findings about lost packets, and about the tasks on impaired nodes."""
 
 from collections.abc import Iterator, Sequence
 
-from core.model import NodeState, Task
+from core.model import NodeReport, NodeState, Task
 from core.model.status import MTU_REMEDY, ReportCode
 from manager.queries.finding import CLUSTER, Code, Finding, Severity
 from manager.queries.impairments import hang_of, impairment_text
@@ -11,19 +11,23 @@ from manager.queries.tasks import label_of
 from manager.state.store import View
 
 
-def of_large_packets(view: View) -> Iterator[Finding]:
-    """Yield at most one finding, although both ends report each bad link. It quotes the node that has most of them."""
+def of_lossy_links(view: View) -> Iterator[Finding]:
+    """Yield at most one finding for each kind of loss, although both ends report each bad link."""
     nodes = sorted((node for node in view.nodes() if node.status.state is not NodeState.DOWN), key=hostname_of)
-    reports = (report for node in nodes if node.description for report in node.description.reports)
-    losses = [report for report in reports if report.code == ReportCode.LARGE_PACKETS]
-    if not losses:
-        return
-    if len(losses) == len(nodes) and not any(report.ids for report in losses):
+    reports = [report for node in nodes if node.description for report in node.description.reports]
+    large = [report for report in reports if report.code == ReportCode.LARGE_PACKETS]
+    if large and len(large) == len(nodes) and not any(report.ids for report in large):
         message = "large packets are lost between all nodes, so large requests and responses hang"
         yield Finding(Code.MTU, Severity.ERROR, message, MTU_REMEDY, subject=CLUSTER)
-        return
-    worst = max(losses, key=lambda report: len(report.ids) or len(nodes))
-    yield Finding(Code.MTU, Severity.ERROR, worst.message, subject=CLUSTER)
+    elif large:
+        yield Finding(Code.MTU, Severity.ERROR, _worst(large).message, subject=CLUSTER)
+    if heavy := [report for report in reports if report.code == ReportCode.PACKET_LOSS]:
+        yield Finding(Code.PACKET_LOSS, Severity.WARNING, _worst(heavy).message, subject=CLUSTER)
+
+
+def _worst(reports: Sequence[NodeReport]) -> NodeReport:
+    """Return the report of the node with the most bad links. One without ids concerns all its links."""
+    return max(reports, key=lambda report: (not report.ids, len(report.ids)))
 
 
 def on_impaired_nodes(view: View, live: Sequence[Task]) -> Iterator[Finding]:

@@ -11,7 +11,7 @@ from core.settings.network_options import is_encrypted
 from core.settings.routes import is_router
 from core.settings.service import settings_of
 from core.words import pluralize
-from manager.diagnosis.impairments import of_large_packets, on_impaired_nodes
+from manager.diagnosis.impairments import of_lossy_links, on_impaired_nodes
 from manager.diagnosis.pressure import of_pressure
 from manager.diagnosis.remedies import network_errors, unserved_ports
 from manager.networks.encryption_problems import failed_handshakes, with_encryption_problems
@@ -40,6 +40,7 @@ _CODES: dict[str, Code] = {
     ReportCode.HUNG_DISK: Code.IMPAIRED,
     ReportCode.HUNG_ENGINE: Code.IMPAIRED,
     ReportCode.LARGE_PACKETS: Code.MTU,
+    ReportCode.PACKET_LOSS: Code.PACKET_LOSS,
     Code.DAEMON: Code.DAEMON,
 }
 """All other reports get the code HOST."""
@@ -57,7 +58,7 @@ def subject_of_node(node: Node) -> Subject:
 
 def of_nodes(view: View, now: int) -> Iterator[Finding]:
     """Yield the findings about all nodes."""
-    yield from of_large_packets(view)
+    yield from of_lossy_links(view)
     yield from _of_skipped_nodes(view)
     ready = {key: node for node in view.nodes() if node.status.state is NodeState.READY for key in _machine_keys(node)}
     for node in with_encryption_problems(view, with_overlaps(view.nodes(), view.networks())):
@@ -94,7 +95,7 @@ def _of_node(view: View, node: Node, successor: Node | None, now: int) -> Iterat
     yield from of_pressure(view, node)
     for report in _reports_of(node):
         code = _CODES.get(report.code, Code.HOST)
-        if code is Code.MTU:
+        if code in (Code.MTU, Code.PACKET_LOSS):
             continue  # the cluster has one finding for all links
         severity = Severity.ERROR if code in (Code.DATA_PATH, Code.IMPAIRED) else Severity.WARNING
         yield Finding(code, severity, report.message, _JOURNAL if code is Code.DAEMON else "")

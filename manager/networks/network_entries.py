@@ -116,6 +116,7 @@ def peers_of(
             may_serve and network_id not in ingress,
             is_router(task),
             serves_old_clients=is_former and network_id not in ingress,
+            responds_to_probes=responds_to_probes(node),
         )
         for network_id, found in addresses.items()
     }
@@ -158,6 +159,10 @@ def reach_of(node: Node) -> tuple[str, bool, str]:
     return addr or node.status.addr, node.status.state is NodeState.DOWN, hostname
 
 
+def responds_to_probes(node: Node) -> bool:
+    return node.description is not None and PROBES in node.description.network_features
+
+
 def tunnel_of(node: Node) -> Tunnel | None:
     """Return the node's tunnel; None if it has no key, or cannot use it."""
     return node.tunnel if can_encrypt(node) else None
@@ -180,9 +185,14 @@ class ProbeRing:
     def update(self, node: Node, is_deleted: bool) -> set[str]:
         """Record the node. Return the ids of the nodes whose partners may have changed."""
         addr, is_down, hostname = reach_of(node)
-        sends = node.description is not None and PROBES in node.description.network_features
-        peer = NetworkPeer(f"{node.id}-probes", node_id=node.id, node_addr=addr, probed_host=hostname or node.id)
-        wanted = peer if sends and addr and not (is_down or is_deleted) else None
+        peer = NetworkPeer(
+            f"{node.id}-probes",
+            node_id=node.id,
+            node_addr=addr,
+            probed_host=hostname or node.id,
+            responds_to_probes=True,
+        )
+        wanted = peer if responds_to_probes(node) and addr and not (is_down or is_deleted) else None
         if wanted == self._peers.get(node.id):
             return set()
         before = self.partners(node.id)

@@ -30,6 +30,7 @@ from manager.networks.network_entries import (
     peers_of,
     peers_of_container,
     reach_of,
+    responds_to_probes,
     settings_of,
     tunnel_of,
 )
@@ -159,9 +160,8 @@ class NetworkTable:
         return node_id in self._networks[network_id].users
 
     def partners_of(self, node_id: str, network_id: str) -> tuple[NetworkPeer, ...]:
-        """Return the nodes with which the node exchanges probes. Only a plain ingress network has them."""
-        is_probed = network_id in self._ingress and not self._networks[network_id].is_encrypted
-        return self._ring.partners(node_id) if is_probed else ()
+        """Return the nodes with which the node exchanges probes. Only the ingress network has them."""
+        return self._ring.partners(node_id) if network_id in self._ingress else ()
 
     def changes_since(self, network_id: str, version: int, endpoints: int | None, node_id: str) -> list[bytes]:
         """See NetworkLog.changes_since."""
@@ -258,7 +258,7 @@ class NetworkTable:
             self.tunnel_versions.pop(node.id, None)
         elif old is None or tunnel_of(old) != tunnel_of(node):
             self.tunnel_versions[node.id] = version
-        if old is not None and (reach_of(old), tunnel_of(old)) == (reach_of(node), tunnel_of(node)):
+        if old is not None and _shown_in_peers(old) == _shown_in_peers(node):
             return ()
         return tuple(view.tasks_of_node(node.id))
 
@@ -373,6 +373,10 @@ class NetworkTable:
             served = tuple(sorted(key for key in peers if key not in old or old[key].serving or key in withheld))
             if served:
                 effect.stopping.setdefault(served, []).append(task.id)
+
+
+def _shown_in_peers(node: Node) -> object:
+    return reach_of(node), tunnel_of(node), responds_to_probes(node)
 
 
 def _updates_of_all_members(view: View) -> Iterator[Event]:

@@ -29,6 +29,7 @@ _URGENT_WARNINGS = (
     Code.OFTEN_SILENT,
     Code.OUT_OF_MEMORY,
     Code.OUTLIER,
+    Code.PACKET_LOSS,
     Code.PRESSURE,
     Code.RELEASE,
     Code.ROLLED_BACK,
@@ -42,6 +43,7 @@ _REPORTED_SEPARATELY = (
     Code.MTU,
     Code.OFTEN_SILENT,
     Code.OUT_OF_MEMORY,
+    Code.PACKET_LOSS,
     Code.PRESSURE,
 )
 """Other problems of the same subject must not hide these."""

@@ -10,7 +10,7 @@ from functools import cache, partial
 from core.levels import LEVEL_0_5
 from core.model import Node, NodeState, Task, TaskState
 from manager.queries.conditions import serves
-from manager.queries.impairments import impairment_of
+from manager.queries.impairments import impairment_of, reaches_nobody
 from manager.queries.last_servers import is_avoided
 from manager.queries.nodes import node_changed
 from manager.queries.sidecars import main_task_of
@@ -62,7 +62,9 @@ class Bypasses:
 
     def _update_avoided(self, view: View) -> None:
         before = self._avoided
-        self._avoided = {key for key in self._impaired if is_avoided(view, view.node(key))}
+        # Other nodes avoid one that they do not reach by themselves, and its own clients have only its tasks.
+        nodes = {key: view.node(key) for key in self._impaired}
+        self._avoided = {key for key, node in nodes.items() if not reaches_nobody(node) and is_avoided(view, node)}
         for node_id in sorted(before ^ self._avoided):
             for task in view.tasks_of_node(node_id):
                 self._note(view, task)

@@ -1,14 +1,15 @@
-"""Finds impaired nodes: they send heartbeats, but their disk or engine hangs, or their link loses large packets.
+"""Finds impaired nodes: they send heartbeats, but their disk or engine hangs, or their link loses packets.
 
 New tasks and clients avoid such a node where others can serve. None of its running tasks is stopped.
 """
 
 from core.model import Node, NodeReport
-from core.model.status import ReportCode
+from core.model.status import LINK_FAULTS, ReportCode
 
 _TEXTS: dict[str, str] = {
     ReportCode.HUNG_DISK: "has a disk that hangs",
     ReportCode.HUNG_ENGINE: "has an engine that does not respond",
+    ReportCode.DATA_PATH: "reaches no other node",
     ReportCode.LARGE_PACKETS: "loses large packets",
 }
 """Causes come before their possible effects."""
@@ -25,7 +26,12 @@ def impairment_of(node: Node | None) -> NodeReport | None:
 def hang_of(node: Node | None) -> NodeReport | None:
     """Return the report about the node's hung disk or engine."""
     report = impairment_of(node)
-    return report if report is not None and report.code != ReportCode.LARGE_PACKETS else None
+    return report if report is not None and report.code not in LINK_FAULTS else None
+
+
+def reaches_nobody(node: Node | None) -> bool:
+    report = impairment_of(node)
+    return report is not None and report.code == ReportCode.DATA_PATH
 
 
 def impairment_text(node: Node | None) -> str:

@@ -10,7 +10,7 @@ from pyswarm.common import api
 _TIMEOUT = 30.0
 """In seconds."""
 _UNCHECKED = (
-    "the UDP port for networks could not be checked, which needs the ingress network, and pyswarm 0.4 on the leader "
+    "the UDP port for networks could not be checked, which needs the ingress network, and pyswarm 0.7 on the leader "
     "and on another node: make sure that the provider's firewall (security group) leaves it open between all nodes"
 )
 

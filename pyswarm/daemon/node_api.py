@@ -22,7 +22,7 @@ from core.model import (
 )
 from worker.images.store import BlobStore, BlobWriter
 from worker.network import Attachment
-from worker.network.data_path import DataPath
+from worker.network.peers.data_path import DataPath
 from worker.network.state import KnownNetwork
 
 if TYPE_CHECKING:  # a worker does not load the manager's modules at its start

@@ -22,6 +22,7 @@ from worker.network.firewall_requirements import for_published, of_networks, unm
 from worker.network.firewalls import firewalls, published_ports
 from worker.network.host_subnets import diverted
 from worker.network.links import Failures, Links, adapt_ports
+from worker.network.peers.responder import Responder
 from worker.network.plan import (
     BRIDGE_PREFIX,
     DEFAULT_LINK,
@@ -97,6 +98,7 @@ class Kernel:
         """The links on the bridges, each with the name of its bridge; None if unknown."""
         self._indexes: Mapping[str, int] = {}
         """The interface index of each link that `_fast_path` uses."""
+        self.responder = Responder(self._nftables)
         self._queries = FilterTables(self._nftables)
         self._dns_link: int | None = None
         """The interface index of DNS_LINK at the last call of `connect_dns`."""
@@ -190,7 +192,7 @@ class Kernel:
             restored.add(Part.NFTABLES)
             with self._changing:
                 self._connections.delete_untranslated(stale_connection_filter(self._networks))
-        for found in (self._queries, self._timeouts, self._fast_path):
+        for found in (self._queries, self._timeouts, self._fast_path, self.responder):
             if found is not None and found.repair(changes):
                 restored.add(Part.NFTABLES)
         with self._changing:
@@ -309,6 +311,7 @@ class Kernel:
         TunnelDevice(KernelWireGuard()).remove()  # also removes the device of wireguard-go
         self._filter.remove([TABLE, CONNTRACK_TIMEOUTS.name])
         self._fast_path.remove()
+        self.responder.remove()
         self._engine_firewall.remove()
         with suppress(FailedPrecondition):  # the kernel does not support the table
             self._queries.remove([QUERIES])

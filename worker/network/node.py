@@ -21,7 +21,6 @@ from core.settings.service import settings_of
 from worker.database import Database
 from worker.network import Attachment, Standalone
 from worker.network.attachments import attachments_of
-from worker.network.data_path import DataPath, Probes
 from worker.network.dns.publisher import NamePublisher, nameservers_of
 from worker.network.dns.resolvers import container_defaults
 from worker.network.engine import Bridges, OwnBridges
@@ -30,6 +29,9 @@ from worker.network.events import LinkEvents
 from worker.network.host_subnets import host_routes, host_subnets
 from worker.network.kernel import Kernel
 from worker.network.neighbours import raise_neighbour_limits
+from worker.network.peers.data_path import DataPath
+from worker.network.peers.prober import AgentQueries, Prober
+from worker.network.peers.steering import avoiding
 from worker.network.plan import without_unusable_peers
 from worker.network.probe import PUBLISHED_PORTS
 from worker.network.setup import HostSetup, OnIngress, remove_all
@@ -66,6 +68,7 @@ class NodeNetworks:
         bridges: Bridges,
         dns: DNSService,
         database: Database,
+        agent: AgentQueries,
         on_ack: Callable[[NetworkAck], None],
         on_ingress: OnIngress | None = None,
     ) -> None:
@@ -82,7 +85,7 @@ class NodeNetworks:
         """The networks as the managers have described them."""
         self._networks = without_unusable_peers(self._described, node_id)
         kernel.restore(self._networks)
-        self._probes = Probes(node_id, self._report_probes)
+        self._probes = Prober(node_id, kernel.responder, agent, self._report_probes)
         self._host_problems = self._find_problems()
         self._problems_due = math.inf
         """When to look for `_host_problems` again, by the event loop's clock."""
@@ -99,7 +102,8 @@ class NodeNetworks:
     @property
     def features(self) -> tuple[str, ...]:
         ports = (PUBLISHED_PORTS,) if self._setup.forwards_ports else ()
-        return (*self._setup.features, *ports, PROBES, *self._encryption.features)
+        probes = (PROBES,) if self._kernel.responder.works else ()
+        return (*self._setup.features, *ports, *probes, *self._encryption.features)
 
     @property
     def problems(self) -> tuple[NodeReport, ...]:
@@ -123,8 +127,11 @@ class NodeNetworks:
 
     @property
     def errors(self) -> tuple[str, ...]:
-        """Why this node cannot set up some networks, and what to do."""
-        return tuple(error.message for error in self._ack.errors)
+        """Why this node cannot set up some networks, and which nodes it does not reach."""
+        found = [error.message for error in self._ack.errors]
+        if unreachable := ", ".join(self._probes.unreachable):
+            found.append(f"no responses come from {unreachable}, so new clients go to tasks on other nodes if possible")
+        return tuple(found)
 
     async def run(self) -> None:
         """Repair the networks until cancelled: at the start, after changes of the host's links, and periodically."""
@@ -180,8 +187,15 @@ class NodeNetworks:
                     self._tunnel_changed.clear()
 
     async def watch_data_path(self) -> None:
-        """Exchange probes with other nodes until cancelled."""
-        await self._probes.run()
+        """Probe other nodes, and take the clients from the tasks that are unusable, until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._probes.run())
+            while True:
+                await self._probes.unusable_changed.wait()
+                self._probes.unusable_changed.clear()
+                async with self._changed:
+                    self._ack = await self._set_up(self._ack.version)
+                self._on_ack(self._ack)
 
     def _report_probes(self) -> None:
         for problem in self.data_path.problems:
@@ -209,7 +223,6 @@ class NodeNetworks:
             self._networks = known = without_unusable_peers(self._described, self._node_id)
             self._names.forget_others(known)
             self._ack = await self._set_up(update.version)
-            self._probes.follow(known)
             if not self._updated.is_set():
                 # Some problems concern the link to the other nodes. The first update shows which link this is.
                 await self._update_problems()
@@ -227,7 +240,7 @@ class NodeNetworks:
                 await self._changed.wait_for(lambda: self._are_ready(wanted, needs_ingress))
                 if own:
                     self._names.nameservers[task.id] = own
-                    await self._names.publish(self._networks)
+                    await self._publish_names()
         ready = self._setup.ready & self._networks.keys() & wanted
         return attachments_of(task, (self._networks[key] for key in ready), container_defaults())
 
@@ -235,7 +248,7 @@ class NodeNetworks:
         if containers != self._names.standalone:
             self._names.standalone = containers
             async with self._changed:
-                await self._names.publish(self._networks)
+                await self._publish_names()
 
     async def close(self) -> None:
         """Stop changing the networks, and leave them as they are."""
@@ -270,6 +283,9 @@ class NodeNetworks:
                 raise TemporaryError(f"this node cannot set up {error.message}")
         return not missing
 
+    async def _publish_names(self) -> None:
+        await self._names.publish(avoiding(self._networks, self._probes.unusable))
+
     def _name(self, network_id: str) -> str:
         known = self._networks.get(network_id)
         return known.settings.name if known is not None else network_id
@@ -292,7 +308,9 @@ class NodeNetworks:
 
     async def _set_up(self, version: int) -> NetworkAck:
         """Make the host's state equal to `_networks`. Call this with `_changed` locked."""
-        errors = await self._setup.apply(self._networks)
+        self._probes.follow(self._networks)
+        errors = await self._setup.apply(self._networks, self._probes.unusable)
+        await self._probes.respond()
         self._changed.notify_all()
         found = [NetworkError(key, f"network {self._name(key)}: {reason}") for key, reason in sorted(errors.items())]
         for error in found:
@@ -309,6 +327,7 @@ def open_networks(
     bridges: Bridges,
     dns: DNSService,
     database: Database,
+    agent: AgentQueries,
     on_ack: Callable[[NetworkAck], None],
     on_ingress: OnIngress | None = None,
 ) -> NodeNetworks | UnsupportedNetworks:
@@ -320,7 +339,7 @@ def open_networks(
         log.warning("tasks on this node cannot use networks", reason=error.message)
         return UnsupportedNetworks(error.message, own)
     raise_neighbour_limits()
-    return NodeNetworks(node_id, kernel, encryption, bridges, dns, database, on_ack, on_ingress)
+    return NodeNetworks(node_id, kernel, encryption, bridges, dns, database, agent, on_ack, on_ingress)
 
 
 async def remove_networks(node_id: str, bridges: Bridges) -> None:

@@ -139,13 +139,13 @@ def without_unusable_peers(networks: Networks, node_id: str) -> Networks:
     return found
 
 
-def ingress_network(networks: Networks) -> IngressNetwork | None:
+def ingress_network(networks: Networks, unusable: frozenset[str] = frozenset()) -> IngressNetwork | None:
     for network in networks.values():
         if network.settings.ingress:
             peers = network.peers.values()
             tasks = {peer.task_id: address for peer in peers for address in peer.addresses if ":" not in address}
             nodes = {peer.node_id: peer.node_addr for peer in peers if not peer.addresses}
-            return IngressNetwork(bridge_name(network.id), device_name(network.id), tasks, nodes)
+            return IngressNetwork(bridge_name(network.id), device_name(network.id), tasks, nodes, unusable)
     return None
 
 
@@ -164,14 +164,14 @@ def plan(networks: Networks, node_id: str, link: NodeLink = DEFAULT_LINK, has_tu
             destination = _destination(peer, is_encrypted)
             if peer.node_id == node_id or not destination:
                 continue
-            mac = _mac_of(peer)
+            mac = mac_of(peer)
             nodes[name, mac] = destination
             for address in peer.addresses:
                 neighbours[name, address] = mac
     return Plan(devices, nodes, frozenset(nodes), neighbours, frozenset(_virtual_ips(networks)))
 
 
-def _mac_of(peer: NetworkPeer) -> str:
+def mac_of(peer: NetworkPeer) -> str:
     """Return the peer's MAC address. A peer without addresses is a node in the ingress network."""
     return mac_address(peer.addresses) if peer.addresses else node_mac_address(peer.node_id)
 
@@ -186,7 +186,7 @@ def peer_of(command: str, network: KnownNetwork) -> NetworkPeer | None:
     words = set(command.split())
     if device_name(network.id) not in words:
         return None
-    return next((peer for peer in network.peers.values() if _mac_of(peer) in words), None)
+    return next((peer for peer in network.peers.values() if mac_of(peer) in words), None)
 
 
 def _device(network: KnownNetwork, link: NodeLink) -> Device:

@@ -13,6 +13,7 @@ from worker.network.engine import Bridges
 from worker.network.host_subnets import overlapping_subnet
 from worker.network.kernel import Kernel, interfaces, own_link
 from worker.network.links import remove_bridges
+from worker.network.peers.steering import Unusable, avoiding
 from worker.network.plan import bridge_name, device_name, ingress_network
 from worker.network.probe import IPV6, features
 from worker.network.state import KnownNetwork, Networks
@@ -49,10 +50,11 @@ class HostSetup:
         """Whether the kernel forwards published ports. The first value is a guess, which is right for most kernels.
         After a wrong guess, the node must register again."""
 
-    async def apply(self, networks: Networks) -> dict[str, str]:
-        """Set up exactly `networks`. The result maps network ids to errors."""
+    async def apply(self, networks: Networks, unusable: Unusable) -> dict[str, str]:
+        """Set up exactly `networks`, with clients avoiding `unusable`. The result maps network ids to errors."""
         try:
-            return await self._apply(networks)
+            errors = await self._apply(avoiding(networks, unusable))
+            return errors | await self._connect_published_ports(networks, unusable)
         except Exception as failure:
             log.exception("cannot set up the networks; retrying")
             self.ready = set()
@@ -90,7 +92,6 @@ class HostSetup:
         self.ready = present.keys() - errors.keys()
         errors |= await self._names.publish(present)
         errors |= await asyncio.to_thread(self._kernel.connect_dns, present)
-        errors |= await self._connect_published_ports(networks)
         return errors
 
     async def _create_bridges(self, networks: Networks) -> dict[str, str]:
@@ -114,12 +115,13 @@ class HostSetup:
                 errors[network_id] = self.refused[network_id] = str(error)
         return errors
 
-    async def _connect_published_ports(self, networks: Networks) -> dict[str, str]:
+    async def _connect_published_ports(self, networks: Networks, unusable: Unusable) -> dict[str, str]:
         """Pass the ingress network to `on_ingress`. The result maps network ids to errors."""
         if self._on_ingress is None:
             return {}
         used = {key: networks[key] for key in self.ready if networks[key].settings.ingress}
-        reason = await self._on_ingress(ingress_network(used))
+        unusable_tasks = frozenset(task_id for network_id, task_id in unusable if network_id in used)
+        reason = await self._on_ingress(ingress_network(used, unusable_tasks))
         self.forwards_ports = bool(used) and not reason
         return dict.fromkeys(used, reason) if reason else {}
 

@@ -14,5 +14,5 @@ During a release, a route has a second backend with the version that lacks the c
 `streams.py` finds the WebSockets and event streams that such tasks, and those that must stop, still have.
 
 `sampling.py` reads single requests for the leader's verdicts. `outliers.py` compares the tasks of a route, and needs no
-leader.
+leader. `avoidance.py` applies its result, and that of the node's probes.
 """

@@ -72,11 +72,15 @@ class Instance:
         self.state, self.errors = state, (*layout.errors, *rejected)
         self._peers = peers
 
-    async def read_traffic(self) -> tuple[list[RouteTraffic], list[RouteSample]]:
-        """Return the increases and samples since the last call. Let the old workers end that have no connections."""
+    async def read_traffic(self, unusable: frozenset[str]) -> tuple[list[RouteTraffic], list[RouteSample]]:
+        """Return the increases and samples since the last call, and avoid outliers and the tasks `unusable`.
+
+        Let the old workers end that have no connections.
+        """
         increases = []
         samples = []
         for process in self.processes:
+            process.avoidance.unusable = unusable
             try:
                 connections = await process.read_info()
                 increases += await process.read_traffic()

@@ -37,6 +37,7 @@ class Proxy:
         """Why the last update of an instance has failed, by task id."""
         self._state: RouterState | None = None
         self._peers: tuple[str, ...] = ()
+        self._unusable: frozenset[str] = frozenset()
         self._ack = RouterAck()
         self._refusing: Mapping[TrafficKey, tuple[str, ...]] = {}
         self._former_servers = FormerServers()
@@ -58,6 +59,12 @@ class Proxy:
         """Let the health address fail while none of these routers (ADDRESS:PORT) accepts connections."""
         if peers != self._peers:
             self._peers = peers
+            self._wake.set()
+
+    def set_unusable(self, task_ids: frozenset[str]) -> None:
+        """Give these tasks no new clients of a route that has other tasks."""
+        if task_ids != self._unusable:
+            self._unusable = task_ids
             self._wake.set()
 
     async def prepare(self, task_id: str, owner: tuple[int, int]) -> None:
@@ -161,7 +168,7 @@ class Proxy:
         outliers: set[str] = set()
         tasks: dict[TrafficKey, set[str]] = {}
         for instance in list(self._instances.values()):
-            counted, sampled = await instance.read_traffic()
+            counted, sampled = await instance.read_traffic(self._unusable)
             increases += counted
             samples += sampled
             for process in instance.processes[-1:]:

@@ -46,6 +46,10 @@ def weight_command(key: tuple[int, str], weight: int) -> str:
     return f"set weight {_server_path(key)} {weight}"
 
 
+def health_command(key: tuple[int, str], is_up: bool) -> str:
+    return f"set server {_server_path(key)} health {'up' if is_up else 'down'}"
+
+
 def map_commands(layout: Layout, version: int) -> Iterator[str]:
     """Yield the commands that fill a prepared version of the map."""
     return (f"add map @{version} {MAP} <<\n{payload}\n" for payload in joined(map_lines(layout.entries), "\n"))

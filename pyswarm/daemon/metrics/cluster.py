@@ -80,7 +80,7 @@ class LeaderCollector(Collector):
             for shortage in shortages_of(node):
                 pressure.add_metric([node.id, name, shortage], 1)
         yield pressure
-        text = "1 for the reason why a node is impaired: hung-disk, hung-engine or large-packets"
+        text = "1 for the reason why a node is impaired: hung-disk, hung-engine, data-path or large-packets"
         impaired = GaugeMetricFamily("swarm_node_impaired", text, labels=["node_id", "node_name", "reason"])
         for node, name in self._nodes:
             if report := impairment_of(node):

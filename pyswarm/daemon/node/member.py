@@ -15,7 +15,7 @@ from core.clock import SteadyClock, WallClock
 from core.errors import PyswarmError, Unavailable
 from core.faults import Faults, Part, keep_running
 from core.late_imports import import_late
-from core.model import Role
+from core.model import IngressNetwork, Role
 from core.model.status import NodeReport, ReportCode
 from core.transport.streams import Stream
 from identity.credentials import Credentials
@@ -50,8 +50,9 @@ from worker.engine_calls.swarm import serve_swarm_containers, serve_swarm_leave
 from worker.eviction.watch import watch_memory
 from worker.hangs import Check, engine_check
 from worker.network.conntrack_usage import ConntrackUsage
-from worker.network.data_path import DataPath
 from worker.network.node import NodeNetworks, open_networks
+from worker.network.peers.data_path import DataPath
+from worker.network.peers.prober import AgentQueries
 from worker.network.state import KnownNetwork, attached_to
 from worker.network.tunnel.encryption import Encryption
 from worker.network.unsupported import UnsupportedNetworks
@@ -130,9 +131,14 @@ class Member:
             self.backend.bridges,
             self._ports.dns,
             self._database,
+            AgentQueries(lambda task_id: self._agent.has_ended(task_id), lambda: self.connected),
             on_ack=lambda ack: self._agent.networks_changed(ack),
-            on_ingress=self._ports.use_network,
+            on_ingress=self._use_ingress,
         )
+
+    async def _use_ingress(self, network: IngressNetwork | None) -> str:
+        self._execution.proxy.set_unusable(network.unusable if network is not None else frozenset())
+        return await self._ports.use_network(network)
 
     def _new_agent(self, managers: tuple[str, ...], streams: StreamServer) -> Agent:
         tasks_cgroup = self._config.cgroup_parent if self._config.executor == "native" else ""
@@ -338,7 +344,7 @@ class Member:
         self._spawn("the repair of networks", self._networks.run)
         if self._networks.features:
             self._spawn("the check of the tunnel", self._networks.watch_tunnel)
-            self._spawn("the check of the UDP port", self._networks.watch_data_path)
+            self._spawn("the probes of other nodes", self._networks.watch_data_path)
             self._spawn("the repair of firewall rules and routes", self.repairs.run)
         self._spawn("the service for volumes", self.volumes.run)
         self._spawn("the service for images", self.images.run)

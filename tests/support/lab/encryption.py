@@ -16,7 +16,7 @@ from core.ports import DATA_PATH_PORT
 from pyswarm.daemon.config import USERSPACE_WIREGUARD
 from tests.support.system.apt import install
 from tests.support.waiting import wait_for
-from worker.network.data_path import ETHERTYPE
+from worker.network.peers.frames import ETHERTYPE
 from worker.network.plan import mac_address
 
 MARKER = b"a secret of the containers"

@@ -23,6 +23,7 @@ from ingress.plan import (
     Plan,
     Remote,
     Route,
+    avoiding,
     difference,
     from_json,
     patched,
@@ -39,6 +40,11 @@ TCP, UDP = Binding(Protocol.TCP, 8080), Binding(Protocol.UDP, 8080)
 
 def state(*backends: Backend, port: int = 8080, protocol: Protocol = Protocol.TCP) -> IngressState:
     return IngressState(7, (PublishedPort("web", protocol, port, backends),), ("node1", "node2"))
+
+
+def test_unusable_tasks_are_left_out_unless_the_port_has_no_other() -> None:
+    assert avoiding(state(OWN, OTHER), {"task2"}) == state(OWN)
+    assert avoiding(state(OWN, OTHER), {"task1", "task2"}) == state(OWN, OTHER)
 
 
 def test_remote_tasks_are_reached_through_their_node() -> None:

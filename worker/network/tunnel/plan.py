@@ -67,7 +67,8 @@ def tunnel_plan(networks: Networks, node_id: str, key: KeyPair, link: NodeLink) 
     address = {own.key: own.address, own.next_key: own.next_address}.get(key.public, "")
     peers, nodes, senders = {}, {}, {}
     for network in filter(lambda network: network.is_encrypted, networks.values()):
-        others = {peer.node_id: peer for peer in network.peers.values() if peer.node_id != node_id}
+        members = (peer for peer in network.peers.values() if not peer.probed_host)
+        others = {peer.node_id: peer for peer in members if peer.node_id != node_id}
         addresses = set()
         for other in others.values():
             # Other nodes do not know this node before it has an address, and a refused handshake is repeated after 5 s.

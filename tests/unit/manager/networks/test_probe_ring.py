@@ -28,9 +28,9 @@ def test_older_nodes_and_nodes_that_are_down_are_not_probed() -> None:
     assert partners(world, "a") == set()
 
 
-def test_encrypted_ingress_network_is_not_probed() -> None:
+def test_encrypted_ingress_network_has_partners_too() -> None:
     world = World(replace(INGRESS, spec=replace(INGRESS.spec, options={"encrypted": ""})), probing("a"), probing("b"))
-    assert partners(world, "a") == set()
+    assert partners(world, "a") == {"b"}
 
 
 def test_partners_outlast_a_new_copy_of_the_network() -> None:

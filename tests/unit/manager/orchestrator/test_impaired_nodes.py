@@ -91,6 +91,23 @@ def test_bad_links_have_one_finding_and_the_partners_are_not_avoided(cluster):
     assert not any(item.is_problem for item in of_service(cluster.store, web, cluster.now))
 
 
+def test_new_tasks_avoid_a_node_that_reaches_nobody_and_its_own_clients_keep_its_tasks(cluster):
+    web = cluster.deploy(spec(3))
+    report(cluster, "bc", ReportCode.DATA_PATH, peers=("a",))
+    report(cluster, "a", ReportCode.DATA_PATH)
+    new = cluster.deploy(spec(6, name="new"))
+    assert {task.node_id for task in cluster.tasks(new.id)} == {"b", "c"}
+    assert serving(cluster, web) == "abc"
+
+
+def test_heavy_loss_is_one_warning_and_impairs_no_node(cluster):
+    report(cluster, "ac", ReportCode.PACKET_LOSS, peers=("b",))
+    report(cluster, "b", ReportCode.PACKET_LOSS)
+    (finding,) = of_objects(cluster.store, cluster.now)
+    assert (finding.code, finding.severity, finding.message) == (Code.PACKET_LOSS, Severity.WARNING, "packet-loss at b")
+    assert serving(cluster, cluster.deploy(spec(3))) == "abc"
+
+
 def test_update_goes_on_after_its_stuck_task_has_moved(cluster):
     web = cluster.deploy(spec())
     cluster.update(web.id, spec(image="newer"))

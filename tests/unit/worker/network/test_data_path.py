@@ -1,6 +1,7 @@
-"""What a node concludes from the probes that it receives, and what `join` and `node add` print."""
+"""What a node reports about the probes to its partners, and what `join` and `node add` print."""
 
 from dataclasses import replace
+from random import Random
 
 import pytest
 
@@ -8,74 +9,114 @@ from core.model import NetworkPeer
 from core.model.network import DataPathState
 from core.model.status import ReportCode
 from pyswarm.client.data_path import data_path_warnings
-from worker.network.data_path import FIRST_TIMEOUT, PERIOD, TIMEOUT, DataPath, Direction, Link, Probe, judge
+from worker.network.peers.data_path import DataPath, judge, judge_encrypted
+from worker.network.peers.frames import Frame, Kind
+from worker.network.peers.link import FAST_PERIOD, FIRST_TIMEOUT, LARGE_TIMEOUT, PERIOD, TIMEOUT, Link
 
 M1 = NetworkPeer("id-probes", node_id="id", node_addr="10.0.0.1", probed_host="m1")
+M2 = replace(M1, node_id="other", probed_host="m2")
+SMALL = Frame(Kind.RESPONSE, mtu=1450)
+LARGE = SMALL._replace(is_large=True)
+COMPLAINT = Frame(Kind.COMPLAINT)
+OPEN = Link().after(PERIOD, [SMALL], has_sent_large=False, has_leader=True)
 
 
 def result(link: Link) -> DataPath:
-    return judge({M1: link}, "w1", 4799)
+    return judge({M1: link}, "w1", 4799, 1450)
 
 
-def test_check_ends_when_both_directions_are_known() -> None:
-    heard = Link().after(1, Probe(Direction.UNKNOWN))
-    assert result(Link()) == result(heard) == DataPath(DataPathState.CHECKING)
-    assert result(heard.after(1, Probe(Direction.OPEN))) == DataPath(DataPathState.CHECKED)
-    assert judge({}, "w1", 4799) == DataPath(DataPathState.UNCHECKED)
+def after(link: Link, seconds: float, *frames: Frame, has_leader: bool = True) -> Link:
+    """Return the link after `seconds`, in each period of which `frames` have arrived."""
+    for _ in range(round(seconds / PERIOD)):
+        link = link.after(PERIOD, frames, link.has_responded, has_leader)
+    return link
 
 
-@pytest.mark.parametrize(
-    ("start", "timeout"), [(Link(), FIRST_TIMEOUT), (Link().after(1, Probe(Direction.OPEN)), TIMEOUT)]
-)
-def test_silence_is_reported_until_a_probe_arrives(start: Link, timeout: float) -> None:
-    waiting = start.after(timeout - 1)
+def test_check_ends_with_the_first_response() -> None:
+    assert result(Link()) == DataPath(DataPathState.CHECKING)
+    assert result(OPEN) == DataPath(DataPathState.CHECKED)
+    assert judge({}, "w1", 4799, 1450) == DataPath(DataPathState.UNCHECKED)
+
+
+@pytest.mark.parametrize(("start", "timeout"), [(Link(), FIRST_TIMEOUT), (OPEN, TIMEOUT)])
+def test_silence_is_reported_until_a_response_arrives(start: Link, timeout: float) -> None:
+    waiting = after(start, timeout - 1)
     assert result(waiting).problems == ()
-    closed = waiting.after(1)
+    closed = after(waiting, 1)
     (problem,) = result(closed).problems
     assert problem.message.startswith("packets from m1 (10.0.0.1) do not reach UDP port 4799 of w1, so ")
     assert (result(closed).state, result(closed).blocked) == (DataPathState.CHECKED, 1)
-    assert result(closed.after(1, Probe(Direction.OPEN))) == DataPath(DataPathState.CHECKED)
+    assert result(after(closed, 1, SMALL, LARGE)) == DataPath(DataPathState.CHECKED)
 
 
-def test_complaint_of_a_partner_counts_only_after_this_node_has_sent_for_a_while() -> None:
-    new = Link().after(1, Probe(Direction.CLOSED))
-    assert result(new) == DataPath(DataPathState.CHECKING)
-    (problem,) = result(new.after(FIRST_TIMEOUT, Probe(Direction.CLOSED))).problems
+@pytest.mark.parametrize("start", [Link(), OPEN])
+def test_silence_without_a_leader_blames_no_firewall(start: Link) -> None:
+    link = after(start, 3600, has_leader=False)
+    assert not link.is_reachable
+    assert result(after(link, 1)).problems == ()
+
+
+def test_complaints_of_the_partner_show_the_closed_direction() -> None:
+    link = after(Link(), FIRST_TIMEOUT, COMPLAINT)
+    (problem,) = result(link).problems
     assert problem.message.startswith("packets from w1 do not reach UDP port 4799 of m1 (10.0.0.1), so ")
+    (problem,) = result(after(link, 30)).problems
+    assert problem.message.startswith("packets from m1 (10.0.0.1) do not reach")
 
 
-def exchanged(links: tuple[Link, Link], rounds: int, limit: int, mtu: int = 1450) -> tuple[Link, Link]:
-    """Return both ends of a link. Only `limit` bytes reach the first, which has the `mtu`."""
-    first, second = links
-    for _ in range(rounds):
-        first = first.after(PERIOD, *(Probe.parse(sent) for sent in second.next_probes(1450) if len(sent) <= limit))
-        second = second.after(PERIOD, *map(Probe.parse, first.next_probes(mtu)))
-    return first, second
-
-
-def test_both_ends_report_lost_large_packets_until_one_arrives() -> None:
-    links = exchanged((Link(), Link()), 8, limit=1449)
-    assert not any(result(link).problems for link in links)
-    links = exchanged(links, 4, limit=1449)
-    for link in links:
-        (problem,) = result(link).problems
-        assert (problem.code, problem.ids) == (ReportCode.LARGE_PACKETS, ())
-        assert problem.message.startswith("large packets (MTU 1450) are lost between w1 and m1 (10.0.0.1), so ")
-    repaired = exchanged(links, 1, limit=1450)
-    assert not any(result(link).problems for link in repaired)
-    (problem,) = judge({M1: links[0], replace(M1, node_id="other"): repaired[0]}, "w1", 4799).problems
+def test_lost_large_packets_are_reported_until_one_returns() -> None:
+    link = after(OPEN, LARGE_TIMEOUT - 1, SMALL)
+    assert not result(link).problems
+    link = after(link, 1, SMALL)
+    (problem,) = result(link).problems
+    assert (problem.code, problem.ids) == (ReportCode.LARGE_PACKETS, ())
+    assert problem.message.startswith("large packets (MTU 1450) are lost between w1 and m1 (10.0.0.1), so ")
+    assert not result(after(link, 1, SMALL, LARGE)).problems
+    (problem,) = judge({M1: link, M2: OPEN}, "w1", 4799, 1450).problems
     assert problem.ids == ("id",)
 
 
-def test_smaller_interface_and_silence_are_no_loss_of_large_packets() -> None:
-    links = exchanged((Link(), Link()), 50, limit=1350, mtu=1350)
-    assert not any(link.loses_large for link in (*links, *exchanged(links, 20, limit=0)))
+def test_outage_is_neither_heavy_loss_nor_a_loss_of_large_packets() -> None:
+    link = after(after(OPEN, 50), 1, SMALL, LARGE)
+    assert not result(link).problems
 
 
-def test_partner_of_an_earlier_version_needs_only_the_first_byte() -> None:
-    link = Link().after(100, Probe.parse(bytes([Direction.OPEN])))
-    assert result(link) == DataPath(DataPathState.CHECKED)
-    assert [content[0] for content in link.next_probes(1450)] == [Direction.OPEN]
+def share_of_reports(loss: float, seconds: int) -> float:
+    """Return the share of the time in which a link is reported, if this share of its probes is lost."""
+    random = Random(1)
+    link = OPEN
+    elapsed = reported = 0.0
+    while elapsed < seconds:
+        period = FAST_PERIOD if link.is_in_doubt else PERIOD
+        link = link.after(period, [] if random.random() < loss else [SMALL, LARGE], True, True)
+        elapsed += period
+        reported += period * (ReportCode.PACKET_LOSS in {problem.code for problem in result(link).problems})
+    return reported / elapsed
+
+
+@pytest.mark.parametrize("loss", [0.3, 0.5, 0.8])
+def test_heavy_loss_is_reported(loss: float) -> None:
+    assert share_of_reports(loss, 1800) > 0.9
+
+
+def test_loss_of_a_long_line_is_not_reported() -> None:
+    assert share_of_reports(0.06, 3600) == 0  # 3 % in each direction
+
+
+def test_report_of_heavy_loss_ends_after_the_repair() -> None:
+    link = OPEN
+    for _ in range(15):
+        link = after(after(link, 1), 2, SMALL, LARGE)
+    (problem,) = result(link).problems
+    assert problem.message.startswith("many packets between w1 and m1 (10.0.0.1) are lost")
+    assert not result(after(link, 60, SMALL, LARGE)).problems
+
+
+def test_encrypted_paths_are_reported_only_if_all_are_closed() -> None:
+    closed = after(Link(), FIRST_TIMEOUT)
+    assert judge_encrypted({M1: closed, M2: OPEN}, "w1", 7948) == DataPath(DataPathState.CHECKED)
+    (problem,) = judge_encrypted({M1: closed, M2: closed}, "w1", 7948).problems
+    assert (problem.code, problem.ids) == (ReportCode.DATA_PATH, ())
 
 
 def test_client_waits_for_the_result_and_says_if_there_is_none() -> None:

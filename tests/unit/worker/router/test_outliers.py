@@ -124,3 +124,18 @@ async def test_haproxy_avoids_a_bad_task_until_this_is_turned_off(node, haproxy,
     assert (node.outliers, await successes()) == (("bad",), 6)
     await node.apply(web)
     assert await successes() < 6
+
+
+async def test_haproxy_avoids_unusable_tasks_while_the_route_has_another(node, haproxy):
+    near, far = await node.backend("near"), await node.backend("far", 202)
+    web = service("web", [Route("a.test", tls="off")], near, far)
+
+    async def statuses(*unusable: str) -> set[int]:
+        node.proxy.set_unusable(frozenset(unusable))
+        await node.apply(web)
+        return {(await haproxy.curl("http://a.test/")).status for _ in range(4)}
+
+    assert await statuses("far") == {200}
+    assert await statuses("far", "near") == {200, 202}
+    assert await statuses("near") == {202}
+    assert await statuses() == {200, 202}

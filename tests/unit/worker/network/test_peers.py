@@ -1,0 +1,162 @@
+"""Which tasks a node probes, and which get its clients, without a leader."""
+
+from collections.abc import Collection, Mapping
+from dataclasses import replace
+
+import pytest
+
+from core.model import NetworkPeer, NetworkService, NetworkSettings, Subnet
+from core.model.tunnels import Tunnel
+from worker.network.dns.zones import zones
+from worker.network.peers.frames import Frame, Kind, ended_mask, parse
+from worker.network.peers.steering import avoiding
+from worker.network.peers.tracker import HANDSHAKE_TIME, NODES_IN_A_ROUND, Path, Peers
+from worker.network.rules import backends
+from worker.network.state import KnownNetwork
+
+
+def task(service: str, node: int, number: int = 0) -> NetworkPeer:
+    address = f"10.{number}.{node // 250}.{node % 250 + 2}"
+    found = NetworkPeer(f"{service}.{node}.{number}", (address,), f"n{node}", "192.0.2.1", service, serving=True)
+    return replace(found, responds_to_probes=True)
+
+
+def network(name: str, *tasks: NetworkPeer, **settings) -> KnownNetwork:
+    """Return a network with these tasks, and with a client on the node n0."""
+    peers = {peer.task_id: peer for peer in (task("client", 0, 99), *tasks)}
+    services = {peer.service_id: NetworkService(peer.service_id, (peer.service_id,), ("10.99.9.9",)) for peer in tasks}
+    subnets = (Subnet("10.0.0.0/8", "10.0.0.1"),)
+    return KnownNetwork(name, NetworkSettings(name, subnets=subnets, **settings), peers, services)
+
+
+class Node:
+    """The node n0, in simulated time."""
+
+    def __init__(self, *networks: KnownNetwork) -> None:
+        self.networks = {item.id: item for item in networks}
+        self.peers = Peers("n0")
+        self.peers.follow(self.networks)
+        self.probed: list[Path] = []
+
+    def run(self, seconds: float, lost: Collection = (), ended: Mapping[str, list[str]] | None = None) -> None:
+        """`lost` has the nodes or paths that do not respond. `ended` has task ids by node."""
+        while seconds >= self.peers.period:
+            period = self.peers.period
+            arrived = {}
+            for target in self.peers.next_round():
+                self.probed.append(target.path)
+                if target.path.node_id not in lost and target.path not in lost:
+                    mask = ended_mask((ended or {}).get(target.path.node_id, ()))
+                    arrived[target.path] = [Frame(Kind.RESPONSE, mtu=1450, ended=mask)]
+            self.peers.finish_round(period, arrived, has_leader=False)
+            seconds -= period
+
+    def serving(self, service: str, name: str = "back") -> set[str]:
+        found = avoiding(self.networks, self.peers.unusable())[name]
+        return {peer.node_id for peer in found.backends(service)}
+
+
+def test_dead_node_loses_its_clients_in_all_networks_and_gets_them_back() -> None:
+    names = [f"net{number}" for number in range(10)]
+    node = Node(*(network(name, task("web", 1), task("web", 2)) for name in names))
+    node.run(10)
+    node.run(4, lost=["n1"])
+    assert [node.serving("web", name) for name in names] == [{"n2"}] * 10
+    node.run(600, lost=["n1"])
+    node.run(2)
+    assert [node.serving("web", name) for name in names] == [{"n1", "n2"}] * 10
+
+
+def test_names_and_virtual_ips_lead_only_to_usable_tasks() -> None:
+    node = Node(network("back", task("web", 1), task("web", 2)))
+    node.run(4, lost=["n1"])
+    steered = avoiding(node.networks, node.peers.unusable())
+    assert backends(steered)["back"] == {"10.0.0.4"}
+    assert zones(steered, "n0")[0].records["tasks.web"] == ("10.0.0.4",)
+
+
+def test_last_tasks_of_a_service_keep_their_clients() -> None:
+    node = Node(network("back", task("db", 1, 1), task("web", 1), task("web", 2), task("api", 0, 2), task("api", 1, 2)))
+    node.run(10, lost=["n1", "n2"])
+    assert (node.serving("db"), node.serving("web"), node.serving("api")) == ({"n1"}, {"n1", "n2"}, {"n0"})
+
+
+def test_task_that_does_not_serve_is_no_alternative() -> None:
+    node = Node(network("back", task("web", 1), replace(task("web", 2), serving=False)))
+    node.run(10, lost=["n1"])
+    assert node.serving("web") == {"n1"}
+
+
+def test_old_clients_keep_their_last_task_although_new_tasks_serve() -> None:
+    old = [replace(task("web", number, 1), serving=False, serves_old_clients=True) for number in (1, 2)]
+    node = Node(network("back", *old, task("web", 3), task("web", 4)))
+
+    def for_old_clients() -> set[str]:
+        peers = avoiding(node.networks, node.peers.unusable())["back"].peers.values()
+        return {peer.node_id for peer in peers if peer.serves_old_clients}
+
+    node.run(4, lost=["n1"])
+    assert for_old_clients() == {"n2"}
+    node.run(4, lost=["n1", "n2"])
+    assert for_old_clients() == {"n1", "n2"}
+
+
+def test_short_gap_changes_nothing() -> None:
+    node = Node(network("back", task("web", 1), task("web", 2)))
+    node.run(5)
+    node.run(1.5, lost=["n1"])
+    assert node.peers.unusable() == frozenset()
+
+
+def test_broken_network_affects_no_other_network_of_the_node() -> None:
+    node = Node(*(network(name, task("web", 1), task("web", 2)) for name in ("back", "front")))
+    node.run(10, lost=[Path("n1", "front")])
+    assert (node.serving("web", "back"), node.serving("web", "front")) == ({"n1", "n2"}, {"n2"})
+
+
+def test_task_that_has_ended_loses_its_clients_and_its_neighbour_does_not() -> None:
+    node = Node(network("back", task("web", 1), task("web", 2), task("api", 1, 1), task("api", 2, 1)))
+    node.run(1, ended={"n1": ["web.1.0"]})
+    assert (node.serving("web"), node.serving("api")) == ({"n2"}, {"n1", "n2"})
+
+
+def test_node_of_an_earlier_version_and_single_tasks_are_not_probed() -> None:
+    older = replace(task("web", 1), responds_to_probes=False)
+    node = Node(network("back", older, task("web", 2), task("db", 3, 1)))
+    node.run(10, lost=["n1", "n3"])
+    assert {path.node_id for path in node.probed} == {"n2"}
+    assert node.serving("web") == {"n1", "n2"}
+
+
+@pytest.mark.parametrize("count", [40, 2500])
+def test_probes_of_a_global_service_do_not_grow_with_the_cluster(count: int) -> None:
+    node = Node(network("back", *(task("web", number) for number in range(count))))
+    node.run(10)
+    assert len(node.probed) == 10 * NODES_IN_A_ROUND
+    node.run(count / NODES_IN_A_ROUND + 4, lost=["n7"])
+    assert len(node.serving("web")) == count - 1
+
+
+def test_changes_of_the_networks_keep_no_node_from_its_turn() -> None:
+    node = Node(network("back", *(task("web", number) for number in range(100))))
+    for _ in range(7):
+        node.run(1)
+        node.peers.follow(node.networks)
+    assert len(set(node.probed)) == 99
+
+
+def test_encrypted_path_is_probed_only_after_its_handshake() -> None:
+    tasks = [replace(task("web", number), tunnel=Tunnel(b"key", "100.64.0.1")) for number in (1, 2)]
+    node = Node(network("back", *tasks, options={"encrypted": ""}))
+    node.run(HANDSHAKE_TIME)
+    assert not node.probed
+    node.run(4, lost=["n1"])
+    assert node.serving("web") == {"n2"}
+
+
+def test_frames_of_earlier_versions_and_short_ones_are_ignored() -> None:
+    frame = Frame(Kind.RESPONSE, "02:77:00:00:00:01", b"12345678", True, 1450, ended_mask(["a"]))
+    packed = frame.packed("02:77:00:00:00:02", 1450)
+    assert (parse(packed), len(packed)) == (frame, 1464)
+    assert parse(packed[:20]) is None
+    assert parse(packed[:14] + b"\x01" + packed[15:]) is None

@@ -1,0 +1,12 @@
+"""Finds out which tasks on other nodes this node can use. It needs no manager for this.
+
+A node sends probes through its networks. The packet filter of the other node sends them back, so a stalled daemon
+beside working containers still responds. The response also names the tasks that have ended there (`frames.py`).
+
+`tracker.py` chooses the probes and keeps their results. They have two uses:
+
+- New clients of names, virtual IPs, ports and routes avoid the tasks that are unusable (`steering.py`). For this, a
+  node probes only nodes with a task that has an alternative, and a limited number of them each second.
+- A closed port, a wrong MTU and heavy loss are reported to the leader (`data_path.py`). For this, the leader gives each
+  node up to four partners, which it probes even before any task runs.
+"""

@@ -1,0 +1,182 @@
+"""Sends and receives the probes."""
+
+import asyncio
+import os
+import socket
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import closing, suppress
+from typing import NamedTuple
+
+from core.logs import logger
+from core.model import tunnels
+from core.model.network import node_mac_address
+from core.ports import DATA_PATH_PORT
+from worker.network import rtnetlink
+from worker.network.peers import frames
+from worker.network.peers.data_path import DataPath, judge, judge_encrypted
+from worker.network.peers.frames import Device, Frame, Kind
+from worker.network.peers.responder import Responder
+from worker.network.peers.steering import Unusable, alternatives
+from worker.network.peers.tracker import Path, Peers, Target
+from worker.network.plan import device_name
+from worker.network.state import KnownNetwork, Networks
+
+_MOST_READ = 1000
+
+log = logger("worker.network")
+
+
+class AgentQueries(NamedTuple):
+    has_ended: Callable[[str], bool]
+    """Takes the id of a task on this node."""
+    has_leader: Callable[[], bool]
+
+
+class Prober:
+    """`on_problems` is called when the problems in `result` have changed."""
+
+    def __init__(
+        self, node_id: str, responder: Responder, agent: AgentQueries, on_problems: Callable[[], None]
+    ) -> None:
+        self.result = DataPath()
+        self.unusable: Unusable = frozenset()
+        self.unusable_changed = asyncio.Event()
+        self._node_id = node_id
+        self._responder = responder
+        self._responses: tuple[tuple[Device, ...], int] | None = None
+        """The arguments of the responder's last `apply`."""
+        self._responding = asyncio.Lock()
+        self._agent = agent
+        self._on_problems = on_problems
+        self._peers = Peers(node_id)
+        self._networks: Networks = {}
+        self._own_tasks: list[tuple[str, str]] = []
+        """Like `unusable`, for the tasks on this node that have an alternative."""
+        self._ended: Unusable = frozenset()
+        """Those of `_own_tasks` that have ended."""
+        self._devices: dict[str, Device] = {}
+        """By network id."""
+        self._tokens: Mapping[Path, bytes] = {}
+        self._paths: Mapping[bytes, Path] = {}
+        """By token."""
+        self._is_needed = asyncio.Event()
+
+    @property
+    def unreachable(self) -> list[str]:
+        """The addresses of the nodes whose tasks this node avoids, because it does not reach them."""
+        targets = self._peers.targets.values()
+        avoided = (target for target in targets if target.task_ids and not self._peers.links[target.path].is_reachable)
+        return sorted({target.address for target in avoided})
+
+    def follow(self, networks: Networks) -> None:
+        """Take the networks that a manager has sent. Call this before they are set up with `unusable`."""
+        self._networks = networks
+        self._peers.follow(networks if self._responder.works else {})
+        self._tokens = {path: self._tokens.get(path) or os.urandom(frames.TOKEN_SIZE) for path in self._peers.targets}
+        self._paths = {token: path for path, token in self._tokens.items()}
+        self._own_tasks = [(key, task) for key, network in networks.items() for task in self._own_tasks_in(network)]
+        self._ended = self._find_ended()
+        self.unusable = self._peers.unusable() | self._ended
+        self._judge()
+        if self._tokens or self._own_tasks:
+            self._is_needed.set()
+        else:
+            self._is_needed.clear()
+
+    async def respond(self) -> None:
+        """Let the kernel respond on the devices that the networks have now."""
+        async with self._responding:
+            found = ((key, _device_of(key, self._devices.get(key))) for key in self._networks)
+            self._devices = {key: device for key, device in found if device is not None}
+            wanted = tuple(self._devices.values()), frames.ended_mask(task_id for _, task_id in self._ended)
+            if wanted != self._responses:
+                self._responses = wanted
+                await asyncio.to_thread(self._responder.apply, *wanted)
+
+    async def run(self) -> None:
+        kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK
+        with closing(socket.socket(socket.AF_PACKET, kind, socket.htons(frames.ETHERTYPE))) as sock:
+            while True:
+                await self._is_needed.wait()
+                await self.respond()
+                for target in self._peers.next_round():
+                    self._send(sock, target)
+                period = self._peers.period
+                await asyncio.sleep(period)
+                # The nominal time counts, so that a stall of this process causes no alarm.
+                self._finish_round(period, self._receive(sock))
+
+    def _finish_round(self, seconds: float, arrived: Mapping[Path, list[Frame]]) -> None:
+        ended_before, self._ended = self._ended, self._find_ended()
+        if self._peers.finish_round(seconds, arrived, self._agent.has_leader()) or self._ended != ended_before:
+            before, self.unusable = self.unusable, self._peers.unusable() | self._ended
+            if self.unusable != before:
+                log.info("the tasks that get no clients have changed", unreachable=", ".join(self.unreachable))
+                self.unusable_changed.set()
+        self._judge()
+
+    def _own_tasks_in(self, network: KnownNetwork) -> Iterator[str]:
+        return (peer.task_id for group in alternatives(network) for peer in group if peer.node_id == self._node_id)
+
+    def _find_ended(self) -> Unusable:
+        has_ended = self._agent.has_ended
+        return frozenset((network_id, task_id) for network_id, task_id in self._own_tasks if has_ended(task_id))
+
+    def _send(self, sock: socket.socket, target: Target) -> None:
+        device = self._devices.get(target.path.network_id)
+        if device is None:  # this is reported as the network's error
+            return
+        link = self._peers.links[target.path]
+        probe = Frame(Kind.PROBE, target.source, self._tokens[target.path])
+        contents = [probe.packed(target.destination)]
+        if target.checks_mtu and link.has_responded:
+            # TCP would negotiate the smaller of both MTUs too.
+            contents.append(probe._replace(is_large=True).packed(target.destination, min(device.mtu, link.mtu)))
+        if target.partner is not None and not link.is_reachable:
+            contents.append(Frame(Kind.COMPLAINT, target.source).packed(target.destination))
+        for content in contents:
+            with suppress(OSError):  # the probe counts as lost
+                sock.sendto(content, (device.name, frames.ETHERTYPE))
+
+    def _receive(self, sock: socket.socket) -> dict[Path, list[Frame]]:
+        arrived: dict[Path, list[Frame]] = {}
+        with suppress(BlockingIOError):
+            for _ in range(_MOST_READ):
+                frame = frames.parse(sock.recv(frames.SIZE))
+                if frame is not None and (path := self._path_of(frame)) is not None:
+                    arrived.setdefault(path, []).append(frame)
+        return arrived
+
+    def _path_of(self, frame: Frame) -> Path | None:
+        if frame.kind is Kind.COMPLAINT:
+            return next((path for path in self._peers.partners if node_mac_address(path.node_id) == frame.source), None)
+        return self._paths.get(frame.token)
+
+    def _judge(self) -> None:
+        before = self.result
+        self.result = self._find_result()
+        if self.result.problems != before.problems:
+            self._on_problems()
+
+    def _find_result(self) -> DataPath:
+        links = {partner: self._peers.links[path] for path, partner in self._peers.partners.items()}
+        hostname = os.uname().nodename
+        ingress = next((network for network in self._networks.values() if network.settings.ingress), None)
+        if ingress is not None and ingress.is_encrypted:
+            return judge_encrypted(links, hostname, tunnels.PORT)
+        port = ingress.settings.data_path_port if ingress is not None else 0
+        device = self._devices.get(ingress.id) if ingress is not None else None
+        return judge(links, hostname, port or DATA_PATH_PORT, device.mtu if device is not None else 0)
+
+
+def _device_of(network_id: str, known: Device | None) -> Device | None:
+    """Return the network's device; None if it is missing. Its MTU is read only if it is not the `known` one."""
+    name = device_name(network_id)
+    try:
+        number = socket.if_nametoindex(name)
+        if known is not None and known.number == number:
+            return known
+        interface = rtnetlink.interface(number)
+    except OSError:
+        return None
+    return Device(name, number, interface.mtu) if interface is not None else None

@@ -1,0 +1,36 @@
+"""Takes unusable tasks out of the networks' names and virtual IPs."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from core.model.network import NetworkPeer
+from worker.network.state import KnownNetwork, Networks
+
+Unusable = frozenset[tuple[str, str]]
+"""The network's id and the task's id for each task that this node does not reach, or that has ended."""
+
+
+def alternatives(network: KnownNetwork) -> Iterator[Sequence[NetworkPeer]]:
+    """Yield each group of two or more tasks among which this node chooses for a new client.
+
+    In the ingress network, the ports and routes decide which tasks serve. So all tasks of a service form a group.
+    """
+    groups: dict[tuple[str, bool], list[NetworkPeer]] = {}
+    for peer in network.peers.values():
+        if peer.service_id and (network.settings.ingress or peer.serving or peer.serves_old_clients):
+            groups.setdefault((peer.service_id, peer.serves_old_clients), []).append(peer)
+    return (group for group in groups.values() if len(group) > 1)
+
+
+def avoiding(networks: Networks, unusable: Unusable) -> Networks:
+    """Return the networks in which the tasks `unusable` do not serve, except for the last ones of a service."""
+    found = dict(networks)
+    for network_id in {network_id for network_id, _ in unusable} & networks.keys():
+        network = networks[network_id]
+        peers = dict(network.peers)
+        for group in alternatives(network):
+            avoided = [peer for peer in group if (network_id, peer.task_id) in unusable]
+            if len(avoided) < len(group):
+                peers |= {peer.task_id: replace(peer, serving=False, serves_old_clients=False) for peer in avoided}
+        found[network_id] = replace(network, peers=peers)
+    return found

@@ -3,13 +3,15 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from itertools import pairwise
 from typing import NamedTuple, TypeVar
 
-from core.clock import SECOND
+from core.clock import SECOND, SETTLING_TIME
 from core.model import BackupSnapshot
 from core.settings.volumes import BackupPlan, parse_min_keep
 
-MANUAL_LIFETIME = 7 * 24 * 3600 * SECOND
+_DAY = 24 * 3600 * SECOND
+MANUAL_LIFETIME = 7 * _DAY
 """A manual backup stays at least so long (ns)."""
 MAX_SNAPSHOTS = 200
 """The managers store at most so many snapshots of a volume."""
@@ -31,16 +33,37 @@ class Retention:
     """Keeps the first snapshot of each period, which no later backup can displace."""
     interval: int = 0
     """The time (ns) between the plan's own backups; 0 if no partner can cause further ones."""
+    doubts_gaps: bool = True
+    """Whether a gap of more than two intervals may come from a clock that is ahead."""
 
     @classmethod
     def of_volume(cls, tag: str, plan: BackupPlan, min_keep: str) -> "Retention":
         return cls(tag, plan.keep, parse_min_keep(min_keep), plan.mean_interval)
 
     def expired(self, snapshots: Snapshots, now: int) -> list[BackupSnapshot]:
-        """Return the snapshots to delete. The newest one with the tag always stays."""
+        """Return the snapshots to delete. The newest one with the tag always stays.
+
+        Snapshots that may come from a wrong clock are judged among themselves, so that they displace no others.
+        """
         if not self.keep:
             return []
         tagged = [item for item in snapshots if item.tag == self.tag]
+        series = [item for item in tagged if not is_ahead(item.at, now)]
+        expired = self._expired_of(tagged[len(series) :], now)
+        if count := self._count_before_gap(series, now):
+            before, series = series[:count], series[count:]
+            expired += self._expired_of(before, before[-1].at)
+        return sorted([*self._expired_of(series, now), *expired], key=lambda item: item.at)
+
+    def _count_before_gap(self, snapshots: Snapshots, now: int) -> int:
+        """Return how many snapshots precede an unusual gap that has ended within the last day; 0 if there is none."""
+        if not (self.doubts_gaps and self.interval):
+            return 0
+        longest = max(2 * self.interval, _DAY)
+        gaps = enumerate(pairwise([*(item.at for item in snapshots), now]), 1)
+        return next((count for count, (begin, end) in gaps if end - begin > longest and now - end < _DAY), 0)
+
+    def _expired_of(self, tagged: Snapshots, now: int) -> list[BackupSnapshot]:
         scheduled = [item for item in tagged if not item.is_manual]
         kept = {item for item in tagged if item.is_manual and now < item.at + MANUAL_LIFETIME}
         own_series = self._one_per_interval(scheduled)
@@ -63,6 +86,19 @@ class Retention:
 class History(NamedTuple):
     retention: Retention
     snapshots: Snapshots
+
+
+def is_ahead(time: int, now: int) -> bool:
+    """Return whether the time of a backup lies so far in the future that one of the two clocks was wrong."""
+    return time > now + SETTLING_TIME
+
+
+def without_future(snapshots: Snapshots, now: int) -> Snapshots:
+    """Return the snapshots without those from a clock that was ahead, unless there are no others.
+
+    They would count as the newest ones until their date has come.
+    """
+    return [item for item in snapshots if not is_ahead(item.at, now)] or snapshots
 
 
 def expired_together(histories: Mapping[K, History], now: int) -> dict[K, list[BackupSnapshot]]:

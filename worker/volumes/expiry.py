@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Awaitable, Callable, Collection, Mapping
+from dataclasses import replace
 from typing import TypeVar
 
 from core.logs import logger
@@ -41,7 +42,8 @@ async def making_room(retentions: Retentions, store: Callable[[], Awaitable[T]],
             if error.fault is not Fault.FULL:
                 raise
             what = "the backup target is full, and old data cannot be deleted"
-            expired = await _expired(retentions, new_ids)
+            strict = {key: replace(retention, doubts_gaps=False) for key, retention in retentions.items()}
+            expired = await _expired(strict, new_ids)
             for repository, ids in expired.items():
                 await repository.forget(what, ids)
             for repository in retentions:

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from core.clock import Clock
+from core.clock import Clock, SteadyClock
 from core.faults import keep_all_running
 from core.logs import logger
 from core.model import (
@@ -48,11 +48,15 @@ MAX_VOLUMES = 2000
 class VolumeReconciler:
     """Does nothing until the first orders arrive. `clock` is the system's clock."""
 
-    def __init__(self, storage: LocalStorage, table: Mapping[VolumeJobKind, RunJob], clock: Clock) -> None:
+    def __init__(
+        self, storage: LocalStorage, table: Mapping[VolumeJobKind, RunJob], clock: Clock, steady: Clock | None = None
+    ) -> None:
         self.homes: Mapping[str, VolumeHome] | None = None
         """The newest orders by the volume's name; None before the first orders."""
         self._storage = storage
         self._clock = clock
+        self._steady = steady or SteadyClock()
+        self._copy_clocks = rules.CopyClocks()
         self._wake = asyncio.Event()
         self._jobs = Jobs(table, clock, self._report, self._wake.set)
         self._sizes = Sizes(self._report)
@@ -234,13 +238,14 @@ class VolumeReconciler:
 
     async def _clean_up(self, orders: VolumeOrders, inventory: Inventory) -> bool:
         """Discard obsolete copies, and removals that the leader has seen. Return whether there were any."""
-        homes, now = {home.name: home for home in orders.homes}, self._clock.now()
+        homes = {home.name: home for home in orders.homes}
+        times = self._copy_clocks.times(inventory.copies, self._clock.now(), self._steady.now())
         busy = {job.name for job in orders.jobs} | self._jobs.stopping
         obsolete = [
             copy
             for copy in inventory.copies
             if copy.name not in busy
-            and rules.is_obsolete(copy, homes.get(copy.name), self._jobs.used_at.get(copy.name, 0), now)
+            and rules.is_obsolete(copy, homes.get(copy.name), self._jobs.used_at.get(copy.name, 0), times[copy])
         ]
         seen = [
             name for name, marker in inventory.removed.items() if name not in homes or Marker.of(homes[name]) != marker

@@ -4,7 +4,7 @@ from collections.abc import Collection
 from enum import Enum
 from typing import NamedTuple
 
-from core.clock import SECOND
+from core.clock import SECOND, SETTLING_TIME
 from core.model import CopyKind, Task, TaskState, UnnamedVolume, VolumeClaim, VolumeHome
 
 KEEP_TIME = 24 * 3600 * SECOND
@@ -71,6 +71,24 @@ def is_obsolete(copy: Copy, home: VolumeHome | None, used_at: int, now: int) -> 
     if not copy.is_complete:
         return now >= max(copy.at, used_at) + KEEP_TIME
     return 0 < copy.expires_at <= now
+
+
+class CopyClocks:
+    """Gives each copy a time for `is_obsolete` that a wrong system clock cannot advance."""
+
+    def __init__(self) -> None:
+        self._first_seen: dict[Copy, tuple[int, int]] = {}
+        """The times of both clocks when this daemon first saw each copy."""
+
+    def times(self, copies: Collection[Copy], system: int, steady: int) -> dict[Copy, int]:
+        """Return the times for all copies of the node. `system` and `steady` are the times of its two clocks."""
+        self._first_seen = {copy: self._first_seen.get(copy, (system, steady)) for copy in copies}
+        found = {}
+        for copy, (first_system, first_steady) in self._first_seen.items():
+            elapsed = steady - first_steady
+            has_settled = elapsed >= SETTLING_TIME  # the daemon may have started with a clock that is ahead
+            found[copy] = min(system, max(first_system, copy.at) + elapsed) if has_settled else 0
+        return found
 
 
 def is_wanted(task: Task | None) -> bool:

@@ -1,5 +1,6 @@
 """Chooses the snapshot to restore. A repository can also have those of other volumes with the same name."""
 
+import time
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from itertools import takewhile
@@ -8,7 +9,7 @@ from core.clock import SECOND
 from core.model import BackupSnapshot, VolumeJob
 from core.model.backups import owner_in, parse_owner
 from core.model.volumes import LATEST
-from core.settings.retention import Snapshots
+from core.settings.retention import Snapshots, without_future
 from worker.volumes.interfaces import VolumeError
 
 _MOST_CHOICES = 5
@@ -20,7 +21,7 @@ def choose_snapshot(snapshots: Snapshots, job: VolumeJob) -> BackupSnapshot:
         raise VolumeError("the backup repository has no snapshots: check the names of the volume and of the target")
     if job.snapshot not in ("", LATEST):
         return _with_id(snapshots, job.snapshot)
-    snapshot = _newest(snapshots, job)
+    snapshot = _newest(without_future(snapshots, max(time.time_ns(), job.data_at)), job)
     if snapshot.at < job.data_at:  # such as in a local folder of an earlier home
         raise VolumeError(
             "the repository that this node sees lacks the newest backup. To restore its older data, add "

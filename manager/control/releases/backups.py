@@ -191,7 +191,7 @@ def _with_result(view: View, backup: ReleaseBackup, now: int) -> ReleaseBackup:
 
 def _new_snapshot(volume: Volume, backup: ReleaseBackup) -> BackupSnapshot | None:
     own = [snapshot for snapshot in volume.own_snapshots if snapshot.tag == volume.data_tag]
-    return own[-1] if own and volume.backup.data_at > backup.earlier_data_at else None
+    return own[-1] if own and volume.backup.data_at != backup.earlier_data_at else None
 
 
 def _is_restarting(view: View, volume: Volume, now: int) -> bool:

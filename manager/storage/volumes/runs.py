@@ -19,7 +19,7 @@ from core.model import (
 )
 from core.settings.cron import DEFAULT_DEADLINE
 from core.settings.cron_times import Schedule
-from core.settings.retention import MAX_SNAPSHOTS
+from core.settings.retention import MAX_SNAPSHOTS, is_ahead, without_future
 from core.settings.stops import StopReason
 from core.settings.volumes import BACKUP_MODE, RESTIC, RSYNC, BackupPlan, StandbyPlan, settings_of
 from core.units import parse_duration
@@ -96,7 +96,8 @@ def with_backups(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
     if runs.run_id:
         status = backup_status(view, volume)
         if status.is_done and status.snapshots:
-            volume = replace(volume, snapshots=status.snapshots[-MAX_SNAPSHOTS:])
+            snapshots = without_future(status.snapshots, max(now, status.data_at))
+            volume = replace(volume, snapshots=tuple(snapshots[-MAX_SNAPSHOTS:]))
         if status.is_ready and (error := _why_no_stop(view, volume) or why_backup_waits(view, volume)):
             status = VolumeJobStatus(is_done=True, error=error)
         runs = _continued(view, volume, runs, _with_partners(view, volume, _BACKUP, status), now)
@@ -312,6 +313,8 @@ def _continued(view: View, volume: Volume, runs: VolumeRuns, status: VolumeJobSt
 def finished(runs: VolumeRuns, status: VolumeJobStatus, now: int) -> VolumeRuns:
     failures = runs.failures + 1 if status.error else 0
     data_at = max(runs.data_at, status.data_at)
+    if status.data_at and is_ahead(runs.data_at, now):
+        data_at = status.data_at
     if status.data_at or not status.error:
         runs = replace(runs, follows_restore=False)
     return replace(

@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
@@ -60,7 +59,7 @@ class TargetRuns:
     async def _back_up_if_due(self) -> None:
         if (planned := targets.cluster_plan(self._store)) is None:
             return
-        (target, plan), now = planned, time.time_ns()
+        (target, plan), now = planned, self._manager.clock.now()
         runs = with_schedule(target.cluster_backup, plan, now)
         if targets.backup_time(runs, plan, now) > now:
             if runs != target.cluster_backup:
@@ -78,12 +77,14 @@ class TargetRuns:
             status = VolumeJobStatus(error=self._explained(error))
         finally:
             await trees.delete(self._folders.work)
-        if status.data_at:
-            runs = replace(runs, hostname="" if status.is_remote else os.uname().nodename)
 
         def record(item: BackupTarget) -> BackupTarget:
-            is_requested = item.cluster_backup.run_id == targets.REQUESTED
-            return item if is_requested else replace(item, cluster_backup=finished(runs, status, time.time_ns()))
+            stored = item.cluster_backup
+            if stored.run_id == targets.REQUESTED:
+                return item
+            if status.data_at:
+                stored = replace(stored, hostname="" if status.is_remote else os.uname().nodename)
+            return replace(item, cluster_backup=finished(stored, status, self._manager.clock.now()))
 
         await self._change(target, record)
 
@@ -105,7 +106,9 @@ class TargetRuns:
         assert self._store.cluster is not None
         present = self._store.get(BackupTarget, target.id) or target
         keep = {} if present.check.run_id else plan.keep
-        return Retention(self._store.cluster.backup_tag, keep, parse_min_keep(present.spec.min_keep))
+        return Retention(
+            self._store.cluster.backup_tag, keep, parse_min_keep(present.spec.min_keep), plan.mean_interval
+        )
 
     async def _link_blobs(self, folder: Path) -> str:
         """Put the blobs of all images into `folder`. Return an error if one is missing that only users can replace."""
@@ -129,12 +132,12 @@ class TargetRuns:
     async def _check_due_targets(self) -> None:
         for target in self._store.all(BackupTarget):
             due = targets.check_time(self._store, target)
-            if due is not None and due <= time.time_ns():
+            if due is not None and due <= self._manager.clock.now():
                 await self._check(self._store.get(BackupTarget, target.id) or target)
 
     async def _check(self, target: BackupTarget) -> None:
         parts = targets.parts_to_check(self._store, target)
-        runs = started(target.check, new_id(), time.time_ns())
+        runs = started(target.check, new_id(), self._manager.clock.now())
         await self._change(target, lambda item: replace(item, check=runs))
         failures = []
         for name, part in parts.items():
@@ -148,7 +151,7 @@ class TargetRuns:
         def record(item: BackupTarget) -> BackupTarget:
             if item.check.run_id == targets.REQUESTED:
                 return item
-            return targets.checked(self._store, item, failures, time.time_ns())
+            return targets.checked(self._store, item, failures, self._manager.clock.now())
 
         await self._change(target, record)
 

@@ -66,7 +66,7 @@ class Notifications:
     async def check(self) -> None:
         """Queue the messages that are due."""
         teams = {notifier.spec.team for notifier in self._store.all(Notifier) if not notifier.spec.is_heartbeat}
-        self._dampings = {team: self._dampings.get(team) or Damping(time.time_ns()) for team in sorted(teams)}
+        self._dampings = {team: self._dampings.get(team) or Damping(time.monotonic_ns()) for team in sorted(teams)}
         for team, damping in self._dampings.items():
             with suppress(NotFound):  # a service of the team was removed meanwhile; the next check lacks it
                 await self._check_for(team, damping)
@@ -79,14 +79,14 @@ class Notifications:
 
     async def _check_for(self, team: str, damping: Damping) -> None:
         findings = merged(await self._findings_for(team))
-        now = time.time_ns()
+        now, steady = self._manager.clock.now(), time.monotonic_ns()
         problems = problems_in(self._store, findings, now)
-        due = damping.observe(problems, now)
+        due = damping.observe(problems, steady)
 
         def enqueue(notifier_id: str, tx: Transaction) -> None:
             notifier = tx.get(Notifier, notifier_id)
             if notifier is not None:
-                changed = with_news(tx, notifier, due, partial(damping.has_ended, now=now), now)
+                changed = with_news(tx, notifier, due, partial(damping.has_ended, now=steady), now)
                 if changed != notifier:
                     tx.update(changed)
 
@@ -140,7 +140,9 @@ class Notifications:
         return notifier is None or retries.should_drop(others_wait=len(notifier.queue) > 1)
 
     async def _record(self, notifier: Notifier, error: str) -> None:
-        await self._manager.replicator.update(partial(record_attempt, sent=notifier, error=error, now=time.time_ns()))
+        await self._manager.replicator.update(
+            partial(record_attempt, sent=notifier, error=error, now=self._manager.clock.now())
+        )
 
     async def _with_work(self, notifier_id: str) -> Notifier | None:
         """Return the notifier if it has something to send. A quorum confirms first that this manager still leads."""

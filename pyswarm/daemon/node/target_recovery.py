@@ -9,6 +9,7 @@ from core.clock import WallClock
 from core.errors import FailedPrecondition, OldClusterAnswers, PyswarmError
 from core.model import BackupSnapshot, BackupTarget, Volume
 from core.model.backups import parse_owner, repository_url
+from core.settings.retention import without_future
 from manager.server import recovery
 from manager.state.store import View
 from manager.storage import targets
@@ -103,6 +104,8 @@ async def _open(state: StateDir, request: RecoveryRequest) -> Repository:
 
 async def _read_plan(state: StateDir, request: RecoveryRequest, repository: Repository) -> RecoveryPlan:
     found = await repository.snapshots()
+    if not request.snapshot:
+        found = list(without_future(found, WallClock().now()))
     chosen = [item for item in found if item.id.startswith(request.snapshot.lower()[:8])]
     is_clear = len(chosen) == 1 if request.snapshot else are_of_one_cluster(found)
     if not is_clear:

@@ -23,9 +23,14 @@ PRAGMA synchronous = OFF;
 CREATE TABLE IF NOT EXISTS points (minute INTEGER, id TEXT, point BLOB, PRIMARY KEY (minute, id)) WITHOUT ROWID;
 """
 _READ = """
-WITH RECURSIVE minutes(minute) AS (SELECT max(minute) FROM points UNION ALL SELECT minute - 1 FROM minutes LIMIT ?)
+WITH RECURSIVE minutes(minute) AS (
+    SELECT coalesce(nullif(user_version, 0), (SELECT max(minute) FROM points)) FROM pragma_user_version
+    UNION ALL SELECT minute - 1 FROM minutes LIMIT ?
+)
 SELECT minute, point FROM minutes CROSS JOIN points USING (minute) WHERE id = ?
 """
+"""`user_version` has the minute of the last write. Later points come from a clock that was ahead."""
+_DELETE_OLDEST = "DELETE FROM points WHERE minute = (SELECT min(minute) FROM points) AND minute <= ?"
 
 
 class UsageDatabase:
@@ -43,11 +48,11 @@ class UsageDatabase:
         await stream.send_data(history.SerializeToString())
 
     def write(self, new: UsageMinute) -> None:
-        """Store the points. Delete those that are a day older, and later ones, which a wrong clock has caused."""
+        """Store the points. Delete one minute that is a day older, so that a wrong clock cannot delete the day."""
         rows = sorted((new.minute, key[:_ID_LENGTH], point.SerializeToString()) for key, point in new.points.items())
         with self._transaction() as database:
-            database.execute("DELETE FROM points WHERE minute <= ?", (new.minute - KEPT_MINUTES,))
-            database.execute("DELETE FROM points WHERE minute > ?", (new.minute,))
+            database.execute(_DELETE_OLDEST, (new.minute - KEPT_MINUTES,))
+            database.execute(f"PRAGMA user_version = {new.minute:d}")
             database.executemany("INSERT OR REPLACE INTO points VALUES (?, ?, ?)", rows)
 
     def read(self, object_id: str) -> UsageHistory:

@@ -1,35 +1,27 @@
 """Daemons whose clocks jump. TLS uses the machine's clock, which does not jump."""
 
-import sys
 import time
 from collections.abc import Iterator
 
 import pytest
 
 from core.clock import SECOND
+from tests.support.lab.clocks import restart_with_clock, set_clock, start_with_clock
 from tests.support.lab.cluster import SILENCE, SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
-from tests.support.processes import jumping_daemon
 from tests.support.system.standstill import Standstill
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(300)]
 HOUR = 3600 * SECOND
 DAY = 24 * HOUR
-_CLOCK = "/run/clock"
-_START = """
-import subprocess, sys
-with open("/var/log/pyswarm.log", "ab") as log:
-    subprocess.Popen([sys.executable, *sys.argv[1:], "daemon", "--socket", "/run/pyswarm/pyswarm.sock"],
-                     cwd="/", stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
-"""
 
 
 @pytest.fixture(scope="module")
 def clocks() -> Iterator[Cluster]:
-    """Return a cluster with the service `web`. `_set` changes the clocks of its daemons."""
+    """Return a cluster with the service `web`. `set_clock` changes the clocks of its daemons."""
     with new_hosts(managers=3, workers=1) as hosts:
         for host in hosts.hosts:
-            _start(hosts, host.name, 0)
+            start_with_clock(hosts, host.name, 0)
         hosts.form(*SLOW_HEARTBEAT)
         hosts.serve("web", 4, 8080)
         yield hosts
@@ -47,14 +39,14 @@ def test_sessions_and_leader_survive_clock_jumps_of_an_hour(clocks: Cluster) -> 
             assert clocks.sessions(leader) == sessions
             break
         for host in clocks.hosts:
-            _set(clocks, host.name, 0)
+            set_clock(clocks, host.name, 0)
     clocks.pyswarm(clocks.follower(), "service", "create", "-d", "--name", "later", "--replicas", "0", "busybox")
 
 
 def _jump(clocks: Cluster, offset: int, leader: str) -> None:
     tasks = {task["ID"] for task in clocks.running("web", leader)}
     for host in clocks.hosts:
-        _set(clocks, host.name, offset)
+        set_clock(clocks, host.name, offset)
     # SILENCE is longer than the timeouts after which a node is down or another leader is elected.
     end = time.monotonic() + SILENCE
     while time.monotonic() < end:
@@ -71,10 +63,10 @@ def test_node_reports_that_its_clock_is_wrong(clocks: Cluster) -> None:
     # If w1 counted as down during a slow restart, it would lose its task, in this test or in the next.
     clocks.pyswarm(leader, "update", "--dispatcher-heartbeat", "12s")
     time.sleep(SILENCE / 2)  # the next heartbeat sets the longer deadline
-    _restart(clocks, "w1", 100 * DAY)
+    restart_with_clock(clocks, "w1", 100 * DAY)
     clocks.wait_for_error("w1", "correct the clock of this node or of the managers")
     assert "leave" not in clocks.error("w1")
-    _set(clocks, "w1", 0)
+    set_clock(clocks, "w1", 0)
     wait_for("the node has no error", lambda: not clocks.error("w1"))
     clocks.wait_ready(4, leader)
     assert clocks.containers("w1") == before
@@ -85,30 +77,11 @@ def test_node_joins_managers_whose_clocks_are_almost_an_hour_ahead(clocks: Clust
     clocks.pyswarm("w1", "leave")
     clocks.pyswarm(leader, "node", "rm", "--force", "w1")
     for name in ("m1", "m2", "m3"):
-        _set(clocks, name, HOUR - 60 * SECOND)
+        set_clock(clocks, name, HOUR - 60 * SECOND)
     clocks.join("w1", "worker", leader)
     clocks.wait_ready(4, leader)
     for name in ("m1", "m2", "m3"):
-        _set(clocks, name, 0)
-
-
-def _restart(cluster: Cluster, name: str, offset: int) -> None:
-    cluster.stop_daemon(name)
-    _start(cluster, name, offset)
-
-
-def _start(cluster: Cluster, name: str, offset: int) -> None:
-    """Start the host's daemon with a clock that is `offset` nanoseconds ahead."""
-    _set(cluster, name, offset)
-    cluster.host(name).run(sys.executable, "-c", _START, str(jumping_daemon.__file__), _CLOCK)
-    wait_for("the daemon answers", ignoring_errors(lambda: cluster.api(name).get("/info")))
-
-
-def _set(cluster: Cluster, name: str, offset: int) -> None:
-    clock = cluster.host(name).path(_CLOCK)
-    new = clock.with_name("clock.new")
-    new.write_text(str(offset))
-    new.replace(clock)
+        set_clock(clocks, name, 0)
 
 
 def _settled_sessions(cluster: Cluster, leader: str) -> int:

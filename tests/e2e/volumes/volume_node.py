@@ -45,7 +45,7 @@ class VolumeNode:
         self.backend = docker_backend(engine.url)
         self.storage = LocalStorage(self.backend.volumes, self.clock, self.backend.images, self.backend.images)
         self.table: dict[VolumeJobKind, RunJob] = {VolumeJobKind.REMOVE: Removal(self.storage, self._find_task).run}
-        self.reconciler = VolumeReconciler(self.storage, self.table, self.clock)
+        self.reconciler = VolumeReconciler(self.storage, self.table, self.clock, steady=self.clock)
         self.volume_guard = ClaimGuard(self.storage, self.reconciler, self._find_task)
         self.reports: list[NodeVolumes] = []
         self._volumes = engine.directory / "data" / "volumes"

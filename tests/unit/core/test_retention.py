@@ -1,11 +1,13 @@
 """Which snapshots stay, and which ones the managers list."""
 
+from dataclasses import replace
+
 import pytest
 
 from core.clock import SECOND
 from core.errors import InvalidArgument
 from core.model import BackupSnapshot
-from core.settings.retention import MAX_SNAPSHOTS, Retention, listed
+from core.settings.retention import MAX_SNAPSHOTS, Retention, listed, without_future
 from core.settings.volumes import parse_backup, parse_min_keep
 
 HOUR = 3600 * SECOND
@@ -48,7 +50,8 @@ def test_manual_backups_never_displace_scheduled_ones():
 
 def test_old_manual_backups_stay_if_keep_covers_them():
     manual = series(4, 30 * DAY, is_manual=True)
-    assert left_after(manual, "3") == manual[1:]
+    (next_day,) = series(1, 1, manual[-1].at + DAY)  # after a long gap, the earlier ones stay for a day
+    assert left_after([*manual, next_day], "4") == [*manual[1:], next_day]
 
 
 def test_quick_backups_do_not_displace_the_minimum():
@@ -85,3 +88,36 @@ def test_hourly_backups_of_a_partner_do_not_shorten_a_daily_history(keep):
     left = left_after(series(10 * 24, HOUR, partners=("wal",)), keep)
     assert len({item.at // DAY for item in left}) == 7
     assert len(left) == 7 + 6
+
+
+def _hourly(keep: str) -> tuple[Retention, list[BackupSnapshot], int]:
+    """Return the retention, what it has left of ten days with a manual backup, and the time after them."""
+    retention = Retention.of_volume(TAG, parse_backup(f"nas every=1h keep={keep}"), "")
+    end = MIDNIGHT + 10 * DAY
+    stored = [*series(10 * 24, HOUR), *series(1, 1, end - SECOND, is_manual=True)]
+    expired = set(retention.expired(stored, end))
+    return retention, [item for item in stored if item not in expired], end
+
+
+@pytest.mark.parametrize("keep", ["3", "24h,7d,4w"])
+@pytest.mark.parametrize("error", [80 * DAY, -80 * DAY])
+def test_backups_with_a_wrong_clock_delete_no_earlier_ones(keep, error):
+    retention, stored, end = _hourly(keep)
+    wrong = series(5, HOUR, end + error)
+    found = sorted([*stored, *wrong], key=lambda item: item.at)
+    assert set(retention.expired(found, wrong[-1].at)) <= set(wrong)
+
+
+def test_backups_from_the_future_displace_no_new_ones_and_do_not_count_as_the_newest():
+    retention, stored, end = _hourly("3")
+    new, wrong = series(3, HOUR, end), series(3, HOUR, end + 80 * DAY)
+    found = [*stored, *new, *wrong]
+    assert not set(retention.expired(found, new[-1].at)) & {*new, *wrong}
+    assert without_future(found, new[-1].at)[-1] == new[-1]
+
+
+def test_backups_from_before_a_long_outage_expire_a_day_after_it_or_when_the_target_is_full():
+    retention, stored, end = _hourly("3")
+    later = series(25, HOUR, end + 80 * DAY)
+    assert set(stored) <= set(retention.expired([*stored, *later], later[-1].at))
+    assert set(stored) <= set(replace(retention, doubts_gaps=False).expired([*stored, *later[:3]], later[2].at))

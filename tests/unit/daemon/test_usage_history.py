@@ -76,7 +76,14 @@ def test_file_keeps_a_day_and_does_not_grow(tmp_path: Path) -> None:
     size = (tmp_path / "usage.db").stat().st_size
     write(database, *range(2000, 200_000, 1000))
     assert (tmp_path / "usage.db").stat().st_size == size
-    assert write(database, 5) == [5], "the clock was set back"
+
+
+@pytest.mark.parametrize("wrong", [5, 500_000])
+def test_minute_with_a_wrong_clock_costs_one_minute_of_history_at_most(tmp_path: Path, wrong: int) -> None:
+    database = UsageDatabase(tmp_path / "usage.db")
+    write(database, *range(9000, 9010))
+    assert write(database, wrong) == [wrong]
+    assert write(database, 9011)[-10:] == [*range(9001, 9010), 9011]
 
 
 def test_damaged_file_is_replaced(tmp_path: Path) -> None:

@@ -5,11 +5,12 @@ from datetime import datetime
 import pytest
 
 from core.clock import SECOND
-from core.model import NodeState, VolumeAction
+from core.model import BackupSnapshot, NodeState, VolumeAction
 from core.model import VolumeJobKind as Job
 from core.settings.cron import time_in_zone
 from core.settings.volumes import BACKUP
 from manager.storage.volumes import problems
+from tests.support.memory.clock_steps import step_clock
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 
 
@@ -115,3 +116,25 @@ def test_failed_backup_is_repeated_after_its_backoff_or_at_the_next_time(cluster
     cluster.respond(Job.BACKUP, is_done=True, error="no space")
     cluster.wait(120)
     assert cluster.finish() == "2023-11-14 23:15:00 CET"
+
+
+@pytest.mark.parametrize("step", [-5, -2400, 80 * 86400, -80 * 86400])
+def test_step_of_the_clock_neither_repeats_nor_ends_the_backups(cluster, step):
+    cluster.wait_until("2023-11-15 01:30:01")
+    cluster.finish()
+    for seconds in (step, -step):
+        step_clock(cluster, seconds)
+        cluster.wait(3600)
+        assert cluster.jobs() == []
+    cluster.wait_until("2023-11-16 01:30:01")
+    assert cluster.finish() == "2023-11-16 02:30:00 CET"
+
+
+def test_backup_from_a_clock_that_was_ahead_does_not_stay_the_newest(cluster):
+    made = []
+    for day, error in ((15, 80 * 86400), (16, 0)):
+        cluster.wait_until(f"2023-11-{day} 01:30:01")
+        at = cluster.now + error * SECOND
+        made.insert(0, BackupSnapshot(str(day), at, tag=cluster.volume().data_tag))
+        cluster.respond(Job.BACKUP, is_done=True, data_at=at, snapshots=tuple(made))
+    assert (cluster.volume().newest_snapshot.id, cluster.volume().backup.data_at) == ("16", cluster.now)

@@ -6,7 +6,17 @@ import pytest
 
 from core.model import CopyKind, TaskState, VolumeClaim, VolumeHome
 from tests.support.data.tasks import make_task
-from worker.volumes.rules import KEEP_TIME, Copy, Marker, Step, is_obsolete, is_significant_change, must_wait, next_step
+from worker.volumes.rules import (
+    KEEP_TIME,
+    Copy,
+    CopyClocks,
+    Marker,
+    Step,
+    is_obsolete,
+    is_significant_change,
+    must_wait,
+    next_step,
+)
 
 NEW = VolumeHome("v", "data", generation=2, is_home=True)
 WRITTEN = replace(NEW, has_data=True)
@@ -92,3 +102,33 @@ def test_only_first_sizes_and_large_changes_are_notable():
     assert not is_significant_change(0, 0)
     assert not is_significant_change(4096, 8192)
     assert not is_significant_change(10**9, 105 * 10**7)
+
+
+HOUR, DAY = KEEP_TIME // 24, KEEP_TIME
+
+
+def _hours_kept(errors: dict[int, int], age: int = 0) -> int:
+    """Return the daemon's hours until a copy is deleted. `errors` maps hours to the clock's errors from then on."""
+    start, clocks, error = 1000 * DAY, CopyClocks(), errors.get(0, 0)
+    at = start - age if age else start + error
+    copy = Copy("data", "c", at=at, expires_at=at + KEEP_TIME)
+    for hours in range(100):
+        error = errors.get(hours, error)
+        (now,) = clocks.times([copy], start + hours * HOUR + error, hours * HOUR).values()
+        if is_obsolete(copy, None, 0, now):
+            return hours
+    raise AssertionError("the copy stays")
+
+
+@pytest.mark.parametrize("errors", [{}, {1: 80 * DAY}, {1: -80 * DAY, 9: 0}, {0: -80 * DAY, 1: 0}, {0: 80 * DAY}])
+def test_wrong_clock_does_not_shorten_the_time_of_a_copy(errors):
+    assert _hours_kept(errors) == 24
+
+
+@pytest.mark.parametrize(("error", "hours"), [(0, 20), (80 * DAY, 20), (-80 * DAY, 24)])
+def test_copy_outlasts_a_start_with_a_wrong_clock(error, hours):
+    assert _hours_kept({0: error, 1: 0}, age=4 * HOUR) == hours
+
+
+def test_copy_that_expired_while_the_node_was_off_is_deleted_after_an_hour():
+    assert _hours_kept({}, age=7 * DAY) == 1

@@ -7,7 +7,7 @@ import pytest
 
 from core.clock import SECOND
 from tests.support.lab.clocks import restart_with_clock, set_clock, start_with_clock
-from tests.support.lab.cluster import SILENCE, SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster import SILENCE, SLOW_HEARTBEAT, Cluster, new_hosts
 from tests.support.system.standstill import Standstill
 from tests.support.waiting import wait_for
 

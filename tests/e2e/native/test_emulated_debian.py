@@ -48,6 +48,12 @@ def test_daemon_relay_and_router_outlive_tasks_that_take_all_memory_or_process_i
 
 
 @emulated
+def test_real_steps_of_the_clock_stop_no_job_and_delete_nothing(apparmor: str) -> None:
+    command = [sys.executable, "-m", "tests.support.processes.emulated_clock_steps", apparmor]
+    run_in_qemu(command, timeout=3400, slow_clock=True, systemd=True)
+
+
+@emulated
 def test_contract_holds_with_crun_on_cgroup_v2(apparmor: str) -> None:
     run_in_qemu(["sh", "-ec", _CONTRACT, sys.executable, apparmor], timeout=1700, slow_clock=True, systemd=True)
 

@@ -28,13 +28,21 @@ def refers(spec: ServiceSpec, keys: Collection[SecretOrConfigKey]) -> bool:
     return any(key_of(reference) in keys for reference in references_of(spec.task.container))
 
 
-def check_references(view: View, spec: ServiceSpec) -> None:
+def check_references(view: View, spec: ServiceSpec, advice: str = "") -> None:
     """Raise InvalidArgument unless each reference in `spec` has the id and name of an existing secret or config."""
     for kind in (Secret, Config):
         missing = _missing(view, spec, kind)
         if missing:
             nouns = noun_of(kind) + ("s" if len(missing) > 1 else "")
-            raise InvalidArgument(f"{nouns} not found: {', '.join(missing)}")
+            raise InvalidArgument(f"{nouns} not found: {', '.join(missing)}{advice}")
+
+
+def check_references_for_rollback(view: View, spec: ServiceSpec) -> None:
+    advice = (
+        ". The previous spec needs what was removed, and a new one of the same name does not count: update the service "
+        "to the earlier settings instead"
+    )
+    check_references(view, spec, advice)
 
 
 def _missing(view: View, spec: ServiceSpec, kind: SecretOrConfigKind) -> Sequence[str]:

@@ -24,7 +24,7 @@ from core.settings.stops import StopReason
 from manager.control.engine_checks import check_engine_needs
 from manager.control.logins import changes_no_setting, has_new_login, store_login
 from manager.control.networks import with_network_ids
-from manager.control.references import check_references
+from manager.control.references import check_references, check_references_for_rollback
 from manager.control.superseding import note_change, note_removal
 from manager.networks.fixed_addresses import check_fixed_addresses
 from manager.networks.proxied_ports import check_proxied_ports
@@ -159,7 +159,7 @@ def restore_spec(tx: Transaction, service: Service, previous: ServiceSpec, now: 
     with_network_ids(tx, previous)  # raises NotFound if a network has been removed
     _check_ports(tx, service.id, previous)
     check_fixed_addresses(tx, previous)
-    check_references(tx, previous)
+    check_references_for_rollback(tx, previous)
     check_group(tx, previous)
     check_quorum(tx, previous, service)
     service = _for_group_of(tx, service, previous)

@@ -143,6 +143,8 @@ _REMEDIES: dict[str, str | Remedy] = {
     "starting container process caused: exec:": _CORRECT_THE_COMMAND,
     'namespace {"time"': "runc on {host} is too old for its Docker Engine: update runc there; `pyswarm check` on "
     "{host} then tests it",
+    "failed to initialize logging driver": "if the log driver's server is down, start it, and let {host} reach it; "
+    "else correct the driver's options",
     "unable to find user": Remedy("use a user that the image has, or a numeric id", _SET_USER),
     "error mounting": "correct the target of the mount, secret or config",
     "remove it from the service too": "use `pyswarm service update` with --secret-rm or --config-rm",

@@ -5,7 +5,7 @@ from dataclasses import replace
 from itertools import product
 from posixpath import normpath
 
-from core.model import Node, Service, ServiceMode, Task
+from core.model import Node, Service, ServiceMode, Task, TaskState
 from core.settings.hazards import HazardCode
 from core.settings.paths import SHARED
 from core.settings.routes import is_router
@@ -115,6 +115,7 @@ def fewer_replicas(view: View, proposal: Proposal) -> Iterator[Hazard]:
             continue
         if size == 0:
             yield from _stop(view, old, "is scaled to 0")
+            yield from _lost_logs(view, old)
             continue
         surplus = [task for task in running_tasks(view, old) if task.slot > size]
         if own := [mount for mount in _served(view, old, surplus) if mount.is_per_slot]:
@@ -126,6 +127,15 @@ def fewer_replicas(view: View, proposal: Proposal) -> Iterator[Hazard]:
                     f"{mount} has separate data on {_hosts(mount)}. With fewer replicas, {old.spec.name} may no "
                     "longer serve all of it",
                 )
+
+
+def _lost_logs(view: View, service: Service) -> Iterator[Hazard]:
+    """Yield a hazard if a service is scaled to 0 while it crashes, since its logs have the cause."""
+    has_failed = any(task.status.state is TaskState.FAILED for task in view.tasks_of_service(service.id))
+    if has_failed and not running_tasks(view, service):
+        name = service.spec.name
+        message = f"{name} is scaled to 0, which deletes the logs of its failed tasks. `pyswarm stop` keeps logs"
+        yield Hazard(HazardCode.STOPPED, message, service=name)
 
 
 def removals(view: View, proposal: Proposal) -> Iterator[Hazard]:

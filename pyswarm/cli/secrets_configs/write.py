@@ -5,17 +5,19 @@ Data is read from a file or standard input, because other users can see a proces
 
 import base64
 import sys
+from collections.abc import Iterator, Sequence
 
 import click
 
 from pyswarm.cli.node.change import change_labels
-from pyswarm.cli.output.printing import print_once, remove_each
+from pyswarm.cli.output.printing import print_once, print_warnings, remove_each
 from pyswarm.cli.parsing.commands import Command, command
 from pyswarm.cli.parsing.options import LABEL, mapping
 from pyswarm.cli.secrets_configs.show import one, several
 from pyswarm.client.connection import ApiPath, Client, files_path, path_to
 from pyswarm.client.hazards import check_change
 from pyswarm.common import api
+from pyswarm.common.references import LIST_KEY, NAME_KEY
 
 _STDIN = "-"
 _MAX_READ = 1000 << 10
@@ -86,9 +88,25 @@ def _remove(noun: str) -> Command:
     @several(noun)
     @click.pass_obj
     def remove(client: Client, references: tuple[str, ...]) -> None:
-        remove_each(client, files_path(noun), references)
+        before = client.get(files_path(noun))
+        try:
+            remove_each(client, files_path(noun), references)
+        finally:
+            print_warnings(_lost_rollbacks(client, noun, before))
 
     return remove
+
+
+def _lost_rollbacks(client: Client, noun: str, before: Sequence[api.Secret]) -> Iterator[str]:
+    """Yield a warning for each service whose previous spec needs one of `before` that is now gone."""
+    removed = {item["Spec"]["Name"] for item in before} - {
+        item["Spec"]["Name"] for item in client.get(files_path(noun))
+    }
+    for service in client.get(ApiPath[list[api.Service]]("/services")) if removed else ():
+        previous = service.get("PreviousSpec")
+        used = previous["TaskTemplate"]["ContainerSpec"].get(LIST_KEY[noun]) if previous else None
+        for name in sorted(removed & {reference[NAME_KEY[noun]] for reference in used or ()}):
+            yield f"`service rollback {service['Spec']['Name']}` no longer works, because it needs the {noun} {name}"
 
 
 secret_create, config_create = _create("secret"), _create("config")

@@ -65,7 +65,8 @@ async def with_diagnostics(findings: Sequence[Finding], control: ControlApi, str
             return [finding]
         if task.id not in facts:
             facts[task.id] = asyncio.create_task(_facts(streams, task, turns))
-        if finding.code in _WITH_OUTPUT or (is_dead(task) and task.status.container is not None):
+        has_run = task.status.container is not None and not task.status.start_failed
+        if finding.code in _WITH_OUTPUT or (is_dead(task) and has_run):
             output = await _output(control, task, turns)
             finding = replace(finding, details=quoted("last output of the task", output))
         parts = _completed(finding, await facts[task.id])

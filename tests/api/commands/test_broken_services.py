@@ -384,6 +384,15 @@ async def test_task_explain_shows_the_health_check_and_the_output(world: Breakag
     ]
 
 
+async def test_task_that_could_not_start_has_no_output(world: Breakage):
+    await BROKEN["unhealthy after running"].cause(world)
+    failed = next(task for task in world.cluster.tasks.values() if task.status.state is TaskState.FAILED)
+    await world.cluster.replicator.update(
+        lambda tx: tx.change(failed, status=replace(failed.status, start_failed=True))
+    )
+    assert "last output" not in (await world.pyswarm("task", "explain", failed.id)).stdout
+
+
 @pytest.mark.parametrize(("image", "is_pulled"), [("app", True), ("pyswarm.invalid/shop/web@sha256:0", False)])
 def test_pull_is_advised_only_for_the_image_of_a_registry(image: str, is_pulled: bool):
     task = Task(spec=TaskSpec(container=ContainerSpec(image=image)))

@@ -113,6 +113,17 @@ async def test_API_04_secret_or_config_in_use_cannot_be_removed(docker, cluster,
     await docker(noun, "rm", "one")
 
 
+@pytest.mark.parametrize("noun", NOUNS)
+async def test_removal_warns_of_the_rollback_that_needs_it(pyswarm, cluster, file, noun) -> None:
+    for name in ("one", "unused"):
+        await pyswarm(noun, "create", name, file)
+    await pyswarm("service", "create", "-d", "--no-resolve-image", "--name", "web", f"--{noun}", "one", "busybox")
+    await pyswarm("service", "update", f"--{noun}-rm", "one", "web")
+    assert (await pyswarm(noun, "rm", "unused")).stderr == ""
+    assert "`service rollback web` no longer works" in (await pyswarm(noun, "rm", "one")).stderr
+    assert "update the service to the earlier settings" in (await pyswarm.run("service", "rollback", "web")).stderr
+
+
 async def test_http_update_changes_labels_only(session, cluster) -> None:
     async def post(path: str, body: object) -> tuple[int, str]:
         async with session.post(BASE + path, json=body) as response:

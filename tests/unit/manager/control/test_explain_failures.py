@@ -119,6 +119,11 @@ def failures(explanation: Explanation) -> dict[str, str]:
             "--filter event=destroy` there",
         ),
         (
+            "starting container failed: failed to initialize logging driver: dial tcp 10.0.0.9:514: connection refused",
+            TaskState.FAILED,
+            "if the log driver's server is down, start it, and let vm reach it; else correct the driver's options",
+        ),
+        (
             "task: non-zero exit (255): its host lost power or was restarted",
             TaskState.FAILED,
             "the service needs no change; to see why vm stopped, run `journalctl --boot=-1 --pager-end` there",

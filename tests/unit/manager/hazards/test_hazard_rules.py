@@ -15,6 +15,7 @@ from core.model import (
     Release,
     ReleaseOptions,
     ServiceMode,
+    TaskState,
     VolumeOptions,
 )
 from core.model.releases import Origin
@@ -233,3 +234,12 @@ def test_volume_with_data_is_not_called_empty(cluster):
 def test_service_that_is_renamed_with_its_volume_is_said_to_start_empty(cluster, new, expected):
     cluster.deploy(service("db", mount()))
     assert verdict(judge(cluster, "hidden", service("pg", new), removed=["db"])) == expected
+
+
+def test_scaling_a_crashing_service_to_0_warns_of_its_logs(cluster):
+    spec = service("web")
+    cluster.deploy(spec)
+    assert "logs" not in str(judge(cluster, "stopped", replace(spec, replicas=0)))
+    (task,) = cluster.store.tasks()
+    cluster.report(task.id, TaskState.FAILED)
+    assert "deletes the logs" in str(judge(cluster, "stopped", replace(spec, replicas=0)))

@@ -14,7 +14,17 @@ from pathlib import Path
 from typing import TypeVar
 
 from core.linux.filesystems import is_on_network
-from core.model import MountType, NodeVolumes, PathKind, PathOrder, PathState, Task, VolumeOptions
+from core.model import (
+    MountType,
+    NodeVolumes,
+    PathKind,
+    PathOrder,
+    PathState,
+    RestartCondition,
+    RestartPolicy,
+    Task,
+    VolumeOptions,
+)
 from core.model.paths import is_lost, is_same
 from core.settings.paths import PLACEHOLDERS, bound_path, is_data
 from core.settings.socket_mounts import normal_path
@@ -86,8 +96,8 @@ class PathWatch:
 
     def _state_of(self, order: PathOrder) -> PathState:
         """Return the state of the path, which is unknown while its disk is not mounted. This call may block."""
-        problem = self._mount_points.check(order.path)
-        return _failed(order, problem) if problem else check_path(order)
+        missing = self._mount_points.check(order.path)
+        return _failed(order, str(missing)) if missing else check_path(order)
 
     def _result(self, order: PathOrder, check: "asyncio.Future[PathState]") -> PathState:
         state = check.result() if check.done() else _failed(order, f"gets no response from {order.path}")
@@ -137,7 +147,8 @@ class PathGuard:
 class MountGuard:
     """Implements `worker.executor.VolumeGuard`: lets a task wait for the disks of its paths, before `inner` checks it.
 
-    It needs no manager and no labels, and also covers volumes with `o: bind`.
+    It needs no manager and no labels, and also covers volumes with `o: bind`. A replica that lacks a share fails
+    instead, because other nodes may have that.
     """
 
     def __init__(self, inner: VolumeGuard, mount_points: MountPoints, engine: VolumeEngine) -> None:
@@ -156,15 +167,16 @@ class MountGuard:
     async def remember(self, tasks: Iterable[Task]) -> None:
         """Record the mount points of tasks that an earlier daemon has started."""
         for task in tasks:
-            with suppress(TemporaryError):
+            with suppress(TaskError, TemporaryError):
                 await self._check(task)
 
     async def _check(self, task: Task) -> None:
         for path in (*_bind_sources(task), *await self._bound_paths(task)):
             check = _in_thread(partial(self._mount_points.check, path))
             await asyncio.wait([check], timeout=START_TIMEOUT)
-            if check.done() and (problem := check.result()):  # only a filesystem that is mounted can block the check
-                raise TemporaryError(f"this node {problem}")
+            if check.done() and (missing := check.result()):  # only a filesystem that is mounted can block the check
+                may_run_elsewhere = missing.is_network and _is_always_replaced(task)
+                raise (TaskError if may_run_elsewhere else TemporaryError)(f"this node {missing}")
 
     async def _bound_paths(self, task: Task) -> list[str]:
         """Return the paths behind the task's volumes. A volume that exists keeps the options of its creation."""
@@ -176,6 +188,13 @@ class MountGuard:
                 raise TemporaryError(str(error)) from error
             paths.append(volume.bound_path if volume else bound_path((mount.volume or VolumeOptions()).driver_options))
         return [path for path in paths if path]
+
+
+def _is_always_replaced(task: Task) -> bool:
+    """Return whether the scheduler tries other nodes after a failure, without a limit."""
+    policy = task.spec.restart or RestartPolicy()
+    is_replica = bool(task.slot) and task.job_iteration is None
+    return is_replica and policy.condition is RestartCondition.ANY and not policy.max_attempts
 
 
 def _bind_sources(task: Task) -> list[str]:

@@ -129,6 +129,7 @@ _REMEDIES: dict[str, str | Remedy] = {
     "the post_start hook": "correct the hook; it runs as soon as the container has started, so it may have to wait for "
     "the application",
     "bind source path does not exist": Remedy("create the path on {host}", _KEEP_AWAY),
+    "waits for the disk at": "the service needs no change; see the mounts of {host} with `findmnt`",
     "port is already allocated": _ANOTHER_PORT,
     "address already in use": _ANOTHER_PORT,
     "cannot assign requested address": "{host} does not have the port's host address: add a constraint for the nodes "

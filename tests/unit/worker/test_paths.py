@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -16,6 +17,7 @@ from core.model import (
     PathKind,
     PathOrder,
     PathState,
+    RestartPolicy,
     Task,
     TaskSpec,
     VolumeOptions,
@@ -189,6 +191,27 @@ async def test_task_waits_for_the_disk_of_its_path_despite_stray_files(disk: Dis
     await guard.before_start(task)
 
 
+@pytest.mark.parametrize(
+    ("is_network", "slot", "attempts", "error"),
+    [
+        (True, 1, 0, TaskError),
+        (False, 1, 0, TemporaryError),
+        (True, 0, 0, TemporaryError),
+        (True, 1, 3, TemporaryError),
+    ],
+    ids=["replica on a share", "local disk", "global", "limited attempts"],
+)
+async def test_task_gives_up_its_node_only_if_another_may_have_the_share(
+    disk: Disk, monkeypatch: pytest.MonkeyPatch, is_network: bool, slot: int, attempts: int, error: type[Exception]
+) -> None:
+    monkeypatch.setattr(mount_points, "is_on_network", lambda path: is_network)
+    task = Task(slot=slot, spec=replace(disk.task().spec, restart=RestartPolicy(max_attempts=attempts)))
+    await disk.guard().before_create(task)
+    disk.is_mounted = False
+    with pytest.raises(error, match="waits for the disk"):
+        await disk.guard().before_create(task)
+
+
 async def test_deleting_the_named_file_ends_the_wait_for_good(disk: Disk) -> None:
     await disk.guard().remember([disk.task()])
     disk.is_mounted = False
@@ -205,7 +228,7 @@ async def test_deleting_the_named_file_ends_the_wait_for_good(disk: Disk) -> Non
 async def test_path_may_move_to_another_mount_below_the_former_one(disk: Disk) -> None:
     await disk.guard().before_start(disk.task())
     disk.point = disk.data
-    assert MountPoints(disk.records).check(str(disk.data)) == ""
+    assert MountPoints(disk.records).check(str(disk.data)) is None
 
 
 async def test_task_starts_if_the_mount_point_cannot_be_recorded(disk: Disk) -> None:

@@ -28,8 +28,7 @@ def cluster() -> Iterator[Cluster]:
 @pytest.mark.parametrize("node", ["w1", "w2"])
 def test_tasks_wait_until_the_disk_is_mounted_or_given_up(cluster: Cluster, tmp_path: Path, node: str) -> None:
     def starts(folder: str) -> list[str]:
-        file = host.path(f"{folder}/starts")
-        return file.read_text().split() if file.exists() else []
+        return [name for file in host.path(folder).rglob("starts") for name in file.read_text().split()]
 
     def report(*command: str) -> str:
         return " ".join(cluster.host("m1").run("pyswarm", *command, check=False).stdout.decode().split())
@@ -38,7 +37,7 @@ def test_tasks_wait_until_the_disk_is_mounted_or_given_up(cluster: Cluster, tmp_
         host.poweroff()
         host.poweron()
         for name in SERVICES:
-            wait_for(f"the advice for {name}", lambda name=name: advice in report("explain", f"shop_{name}"), 120)
+            wait_for(f"the advice for {name}", lambda name=name: advice in report("service", "explain", f"shop_{name}"), 120)
         wait_for("status names the disk", lambda: advice in report("status"), 120)
         print(report("status"), report("explain"), sep="\n")
         return report("explain")
@@ -46,7 +45,7 @@ def test_tasks_wait_until_the_disk_is_mounted_or_given_up(cluster: Cluster, tmp_
     host, shop = cluster.host(node), Shop(cluster, tmp_path)
     disk, point = f"{OWN_FOLDER}/disk", f"{OWN_FOLDER}/{node}"
     advice = f"waits for the disk at {point}:"
-    host.run("sh", "-c", f"mkdir {disk} {point}; echo 1 > {point}/NOT_MOUNTED; mount --bind {disk} {point}")
+    host.run("sh", "-c", f"mkdir -p {disk}/own {point}/own; echo 1 > {point}/NOT_MOUNTED; mount --bind {disk} {point}")
     constraint = f"node.hostname=={node}"
     settings = {"placement": {"constraints": [constraint]}, "update_config": {"monitor": "1s"}}
     services = {
@@ -55,7 +54,7 @@ def test_tasks_wait_until_the_disk_is_mounted_or_given_up(cluster: Cluster, tmp_
     }
     shop.deploy(services, volumes={node: {"driver_opts": {"type": "none", "o": "bind", "device": point}}})
     flags = ("--no-resolve-image", "--stop-grace-period=0s", "--env=NAME=unlabelled", f"--constraint={constraint}")
-    mount = f"--mount=type=bind,source={point},target=/data"
+    mount = f"--mount=type=bind,source={point}/own,target=/data"
     cluster.pyswarm(
         "m1", "service", "create", "-d", "--name=shop_unlabelled", *flags, mount, "busybox", "sh", "-c", SCRIPT
     )
@@ -74,6 +73,6 @@ def test_tasks_wait_until_the_disk_is_mounted_or_given_up(cluster: Cluster, tmp_
     wait_for("the second starts", lambda: sorted(starts(disk)) == sorted([*SERVICES] * 2))
 
     record = re.findall(r"If its data has moved, delete (\S+) there", reboot_and_wait_for_advice())[0]
-    host.run("sh", "-c", f"mv {disk}/starts {point}; rm {record}")
+    host.run("sh", "-c", f"cp -r {disk}/* {point}; rm {record}")
     wait_for("the third starts", lambda: sorted(starts(point)) == sorted([*SERVICES] * 3))
     cluster.pyswarm("m1", "service", "rm", *(f"shop_{name}" for name in SERVICES))

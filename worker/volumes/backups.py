@@ -166,7 +166,7 @@ class Backups:
         async with self._limits_of(job).reads:
             await repository.open()
             snapshots = await repository.snapshots()
-            chosen = choose_snapshot(snapshots, job)
+            chosen = choose_snapshot(snapshots, job, time.time_ns())
             # The managers know only of complete backups, except after a recovery.
             may_be_partial = job.snapshot == LATEST and (chosen.at > job.data_at or job.without_lock)
             if may_be_partial:

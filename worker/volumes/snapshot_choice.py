@@ -1,6 +1,5 @@
 """Chooses the snapshot to restore. A repository can also have those of other volumes with the same name."""
 
-import time
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from itertools import takewhile
@@ -15,13 +14,13 @@ from worker.volumes.interfaces import VolumeError
 _MOST_CHOICES = 5
 
 
-def choose_snapshot(snapshots: Snapshots, job: VolumeJob) -> BackupSnapshot:
+def choose_snapshot(snapshots: Snapshots, job: VolumeJob, now: int) -> BackupSnapshot:
     """Return the snapshot for a job RESTORE or CHECK_BACKUP. Raises VolumeError."""
     if not snapshots:
         raise VolumeError("the backup repository has no snapshots: check the names of the volume and of the target")
     if job.snapshot not in ("", LATEST):
         return _with_id(snapshots, job.snapshot)
-    snapshot = _newest(without_future(snapshots, max(time.time_ns(), job.data_at)), job)
+    snapshot = _newest(without_future(snapshots, max(now, job.data_at)), job)
     if snapshot.at < job.data_at:  # such as in a local folder of an earlier home
         raise VolumeError(
             "the repository that this node sees lacks the newest backup. To restore its older data, add "

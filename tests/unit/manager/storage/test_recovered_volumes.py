@@ -122,7 +122,7 @@ def test_restored_cluster_and_its_original_neither_expire_nor_restore_each_other
     stored = (inherited, of_copy, of_original)
     assert Retention(tag, {"last": 1}).expired(stored, cluster.now) == []
     assert Retention(original.data_tag, {"last": 1}).expired(stored, cluster.now) == [inherited]
-    assert choose_snapshot(stored[:2], VolumeJob(tag=original.data_tag)) == inherited
+    assert choose_snapshot(stored[:2], VolumeJob(tag=original.data_tag), cluster.now) == inherited
 
     cluster.respond(Job.BACKUP, is_done=True, data_at=of_copy.at, snapshots=stored)
     assert cluster.volume().own_snapshots == [inherited, of_copy]
@@ -130,7 +130,7 @@ def test_restored_cluster_and_its_original_neither_expire_nor_restore_each_other
     assert "another cluster also backs up a volume data" in cluster.problems(cluster.db)
     cluster.command(VolumeAction.RESTORE, alone=True)
     ((_, job),) = cluster.jobs(Job.RESTORE)
-    assert choose_snapshot(stored, job) == of_copy
+    assert choose_snapshot(stored, job, cluster.now) == of_copy
 
 
 def test_volume_owns_the_snapshots_of_each_earlier_cluster_up_to_its_restore():

@@ -11,6 +11,8 @@ EARLIER = BackupSnapshot("aaaa1111", 1, tag="production-1")
 OWN = BackupSnapshot("aaaa2222", 2, tag="production-2")
 STAGING = BackupSnapshot("bbbb3333", 3, tag="staging-1")
 ALL = [EARLIER, OWN, STAGING]
+NOW = 4
+AHEAD = BackupSnapshot("cccc4444", 10**18, tag="production-2")
 
 
 @pytest.mark.parametrize(
@@ -19,11 +21,13 @@ ALL = [EARLIER, OWN, STAGING]
         pytest.param(ALL, VolumeJob(snapshot=LATEST, tag="production-1"), OWN, id="own"),
         pytest.param(ALL, VolumeJob(snapshot=LATEST, volume_id="production"), OWN, id="earlier leader"),
         pytest.param(ALL, VolumeJob(snapshot="BBBB", tag="production-1"), STAGING, id="named"),
+        pytest.param([OWN, AHEAD], VolumeJob(snapshot=LATEST, tag="production-2"), OWN, id="wrong clock then"),
+        pytest.param([OWN, AHEAD], VolumeJob(tag="production-2", data_at=AHEAD.at), AHEAD, id="wrong clock now"),
         pytest.param([EARLIER, OWN], VolumeJob(snapshot=LATEST, volume_id="new"), OWN, id="new cluster"),
     ],
 )
 def test_snapshot_is_chosen(snapshots, job, expected):
-    assert choose_snapshot(snapshots, job) == expected
+    assert choose_snapshot(snapshots, job, NOW) == expected
 
 
 @pytest.mark.parametrize(
@@ -39,7 +43,7 @@ def test_snapshot_is_chosen(snapshots, job, expected):
 )
 def test_doubtful_choice_is_refused(snapshots, job, message):
     with pytest.raises(VolumeError, match=message):
-        choose_snapshot(snapshots, job)
+        choose_snapshot(snapshots, job, NOW)
 
 
 @pytest.mark.parametrize(

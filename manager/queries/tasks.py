@@ -80,7 +80,7 @@ def is_interrupted_server(task: Task) -> bool:
 
 def run_time(status: TaskStatus) -> int:
     """Return for how long (ns) an ended task was in the state RUNNING."""
-    return status.timestamp - status.started_at if status.started_at else 0
+    return max(0, status.timestamp - status.started_at) if status.started_at else 0
 
 
 def host_of(view: View, task: Task) -> str:

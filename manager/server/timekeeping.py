@@ -6,6 +6,7 @@ log entry adds the difference to the offset, and the store moves its times by as
 
 from dataclasses import replace
 from itertools import chain
+from math import inf
 
 from core.clock import SECOND, SETTLING_TIME
 from core.levels import LEVEL_0_7
@@ -19,6 +20,10 @@ from manager.storage.schedules import realign_backups
 from manager.workloads.cron_runs import realign_jobs
 
 SMALLEST_STEP = SECOND
+SMALLEST_REPEATED_STEP = 30 * SECOND
+PAUSE = 600 * SECOND
+"""For so long after a step, only larger ones are followed. Two time services can step a clock back and forth all day,
+and the controllers would never end a release's watch."""
 
 
 class Timekeeper:
@@ -27,6 +32,7 @@ class Timekeeper:
     def __init__(self) -> None:
         self._found = self._wanted = ClusterTime()
         """What the store had when the term began, and what it must have instead after a cold start."""
+        self._paused_until = -inf
 
     def take_over(self, view: View, steady: int | None, wall: int) -> int:
         """Return the time for the new leader's steady clock.
@@ -45,18 +51,24 @@ class Timekeeper:
         """Return whether `record` must be called before the controllers run."""
         if view.cluster is None or level_of(view) < LEVEL_0_7:
             return False
-        return self._present(view) != time_of_cluster(view) or _step_size(view, steady, wall) != 0
+        return self._present(view) != time_of_cluster(view) or self._step_size(view, steady, wall) != 0
 
     def record(self, tx: Transaction, steady: int, wall: int) -> None:
         """Store a cold start, and a step of the system's clock. The log entry must have no other changes."""
         assert tx.cluster is not None
-        size = _step_size(tx, steady, wall)
+        size = self._step_size(tx, steady, wall)
         time = _after_step(self._present(tx), cluster_time(tx, steady), size)
         step = Step.to(time, size)
         tx.update(replace(moved(tx.cluster, step), time=time))
         if size:
+            self._paused_until = steady + PAUSE
             realign_jobs(tx, step, wall)
             realign_backups(tx, step)
+
+    def _step_size(self, view: View, steady: int, wall: int) -> int:
+        difference = wall - cluster_time(view, steady)
+        smallest = SMALLEST_REPEATED_STEP if steady < self._paused_until else SMALLEST_STEP
+        return difference if abs(difference) >= smallest else 0
 
     def _present(self, view: View) -> ClusterTime:
         stored = time_of_cluster(view)
@@ -84,11 +96,6 @@ def _after_step(time: ClusterTime, now: int, size: int) -> ClusterTime:
     if recent.resumed_at:
         return ClusterTime(offset, recent.resumed_at + size, downtime, trusted_at)
     return ClusterTime(offset, downtime=min(0, downtime), trusted_at=trusted_at)
-
-
-def _step_size(view: View, steady: int, wall: int) -> int:
-    difference = wall - cluster_time(view, steady)
-    return difference if abs(difference) >= SMALLEST_STEP else 0
 
 
 def _last_time(view: View) -> int:

@@ -2,6 +2,7 @@
 
 import re
 from dataclasses import replace
+from functools import partial
 from itertools import pairwise
 from typing import get_type_hints
 
@@ -21,6 +22,7 @@ from core.settings.cron import CRON
 from core.settings.labels import STACK
 from manager.queries.finding import Severity
 from manager.queries.tasks import is_live
+from manager.server.timekeeping import Timekeeper
 from manager.state.store.times import MOVED, dataclasses_in
 from manager.workloads.cron_findings import of_cron_job
 from manager.workloads.cron_runs import with_new_run
@@ -106,6 +108,19 @@ def test_time_stays_steady_while_managers_of_an_earlier_version_take_part():
     before = cluster.now
     step_clock(cluster, 80 * DAY)
     assert (cluster.now, cluster.store.cluster.time) == (before, None)
+
+
+def test_clock_that_steps_back_and_forth_by_seconds_is_followed_only_every_ten_minutes():
+    cluster, keeper, steps = SmallCluster(), Timekeeper(), 0
+    start = keeper.take_over(cluster.store, cluster.now, cluster.now)
+    for seconds in range(0, HOUR, 10):
+        steady = start + seconds * SECOND
+        wall = steady + (5 * SECOND if seconds % 20 else 0)
+        if keeper.is_due(cluster.store, steady, wall):
+            cluster.write(partial(keeper.record, steady=steady, wall=wall))
+            steps += 1
+    assert steps == 6
+    assert keeper.is_due(cluster.store, steady, wall + MINUTE * SECOND)
 
 
 _FIXED = {

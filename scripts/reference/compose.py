@@ -30,7 +30,7 @@ _REFUSED_VALUES = (
      "6 MB of memory, a name in `dns`, an unknown ulimit, an empty image tag, or a port that is published twice"),
     ("a file or folder that is missing or unreadable", "its content is needed before anything changes"),
     ("`deploy` settings that contradict the mode, and malformed constraints", "Compose does not use them, but the "
-     "cluster does: global services have no `replicas` or `max_replicas_per_node`, and jobs no `update_config`"),
+     "cluster does: global services have no `replicas`, and jobs no `update_config`"),
     ("a build for a platform other than Linux, such as `wasi/wasm`", "the nodes run Linux containers"),
     ("a negative size, such as `mem_limit: -1`", "for no limit, write 0 or leave the key out"),
     ("`{{` in `hostname` or in a mount, unless it is a valid template", "the cluster expands templates there"),

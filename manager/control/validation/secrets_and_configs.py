@@ -2,6 +2,7 @@
 
 import re
 from dataclasses import replace
+from posixpath import basename
 
 from core.codec import dump
 from core.errors import InvalidArgument, ResourceExhausted
@@ -76,9 +77,9 @@ def validate_references(container: ContainerSpec) -> None:
 def _validate_file(what: str, file: FileTarget) -> None:
     if not file.name.strip("/"):
         raise InvalidArgument(f"malformed reference to {what}, invalid target file name provided: {file.name!r}")
-    if file.name.endswith("/") or "\0" in file.name or {".", ".."} & set(file.name.split("/")):
+    if "\0" in file.name or basename(file.name) in ("", ".") or ".." in file.name.split("/"):
         raise InvalidArgument(
-            f"the target of {what}, {file.name!r}, is not a file path: leave out '.' and '..', and '/' at its end"
+            f"the target of {what}, {file.name!r}, is not a file path: leave out '..', and end it with the file's name"
         )
     for field, value in (("uid", file.uid), ("gid", file.gid)):
         if not _NUMBER.fullmatch(value) or int(value) > _MAX_OWNER:

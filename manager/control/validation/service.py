@@ -12,7 +12,6 @@ from core.limits import MAX_REPLICAS, MAX_SERVICE_NAME
 from core.model import (
     EndpointMode,
     EndpointSpec,
-    FailureAction,
     MountType,
     NodeDescription,
     Platform,
@@ -60,9 +59,6 @@ def validate_service_spec(spec: ServiceSpec) -> None:
         raise InvalidArgument("a job needs at least 1 concurrent task")
     if spec.mode.is_job and (spec.update is not None or spec.rollback is not None):
         raise InvalidArgument("update and rollback configuration is not supported for jobs: leave it out")
-    placement = spec.task.placement
-    if spec.mode in (ServiceMode.GLOBAL, ServiceMode.GLOBAL_JOB) and placement is not None and placement.max_replicas:
-        raise InvalidArgument("a global service has one task on every node: do not limit the replicas per node")
     validate_task_spec(spec.task)
     for name, config in (("update", spec.update), ("rollback", spec.rollback)):
         if config is not None:
@@ -151,8 +147,6 @@ def _validate_update(name: str, config: UpdateConfig) -> None:
     check_duration(f"{name} monitor", config.monitor)
     if not 0 <= config.max_failure_ratio <= 1:
         raise InvalidArgument(f"{name} max failure ratio cannot be less than 0 or bigger than 1")
-    if name == "rollback" and config.failure_action is FailureAction.ROLLBACK:
-        raise InvalidArgument("a failed rollback cannot be rolled back: use the failure action pause or continue")
 
 
 def validate_endpoint(endpoint: EndpointSpec) -> None:

@@ -49,9 +49,8 @@ def show_generic(resources: tuple[GenericResource, ...]) -> list[api.GenericReso
 def _read_limits(fields: Fields | None) -> Resources | None:
     if fields is None:
         return None
-    return Resources(
-        nano_cpus=fields.integer("NanoCPUs"), memory_bytes=fields.integer("MemoryBytes"), pids=fields.integer("Pids")
-    )
+    pids = max(0, fields.integer("Pids", low=-1))  # in Docker, -1 is unlimited too
+    return Resources(nano_cpus=fields.integer("NanoCPUs"), memory_bytes=fields.integer("MemoryBytes"), pids=pids)
 
 
 def _read_reservations(fields: Fields | None) -> Resources | None:

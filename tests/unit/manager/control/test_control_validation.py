@@ -16,7 +16,6 @@ from core.model import (
     DNSConfig,
     EndpointMode,
     EndpointSpec,
-    FailureAction,
     GenericResource,
     HealthCheck,
     LogDriver,
@@ -236,12 +235,6 @@ def test_API_02_valid_container_settings_are_accepted():
     )
 
 
-def test_global_service_cannot_limit_replicas_per_node():
-    most = TaskSpec(container=ContainerSpec(image="nginx"), placement=Placement(max_replicas=1))
-    refused(make_spec(mode=ServiceMode.GLOBAL, task=most), "do not limit the replicas per node")
-    validate_service_spec(make_spec(task=most))
-
-
 def mount(kind: MountType, source: str = "", target: str = "/t", **options: object) -> Mount:
     return Mount(type=kind, source=source, target=target, **options)
 
@@ -309,12 +302,6 @@ def test_API_03_several_ports_can_have_automatic_numbers():
 def test_ports_in_host_mode_may_have_any_protocol(protocol: Protocol):
     port = PortConfig(protocol=protocol, target_port=53, published_port=53, publish_mode=PublishMode.HOST)
     validate_service_spec(make_spec(ports=[port]))
-
-
-def test_failure_action_rollback_is_allowed_only_for_updates():
-    back = UpdateConfig(failure_action=FailureAction.ROLLBACK)
-    validate_service_spec(make_spec(update=back))
-    refused(make_spec(rollback=back), "use the failure action pause or continue")
 
 
 def test_unsupported_isolation_and_runtime_are_refused():

@@ -228,8 +228,12 @@ class _Upgrade:
         wait_until("not all services are back", partial(self._why_incomplete, complete))
         if was_drained and (spread := [name for name, replicas in complete.items() if replicas > 1]):
             report("rebalancing")  # else the next drain could stop all tasks of a service at once
-            with redirect_stdout(io.StringIO()):
-                self.ctx.invoke(rebalance, services=tuple(spread), max_unavailable=1, quiet=True)
+            try:
+                with redirect_stdout(io.StringIO()):
+                    self.ctx.invoke(rebalance, services=tuple(spread), max_unavailable=1, quiet=True)
+            except OperationFailed as error:  # a full node must not end the upgrade
+                report(error.message)
+                wait_until("not all services are back", partial(self._why_incomplete, complete))
         report("healthy" if step.is_outdated or was_drained else f"has {self.version} already")
 
     def _wait_for_balancers(self, drained_at: float, report: Callable[[str], None]) -> None:

@@ -16,10 +16,13 @@ if TYPE_CHECKING:  # commands start faster without the model
     from core.model import RunOptions
 
 GPU, CDI = "gpu", "cdi"
-"""Values of `NodeDescription.engine_features`. The others are from `runtime_feature`."""
+"""Values of `NodeDescription.engine_features`. The others are from `runtime_feature` and `device_feature`."""
+CDI_LIST = "cdi list"
+"""The feature of a node that also reports each of its CDI devices."""
 ALWAYS, NEVER = "always", "never"
 """Pull policies. The third kind is an interval, such as `every_12h`."""
 
+_DEVICE = "cdi device "
 _CDI_NAME = r"[A-Za-z][\w.-]*/[\w.-]+=[\w.:-]+"
 _PATH = r"/[^:]*"
 _PERMISSIONS = "[rwm]{1,3}"
@@ -220,10 +223,24 @@ def runtime_feature(runtime: str) -> str:
     return f"runtime {runtime}"
 
 
+def device_feature(name: str) -> str:
+    """Return the feature of an engine that has the CDI device with this name."""
+    return _DEVICE + name
+
+
+def device_of(feature: str) -> str:
+    """Return the name of the feature's CDI device; empty for other features."""
+    return feature.removeprefix(_DEVICE) if feature.startswith(_DEVICE) else ""
+
+
 def needed_features(options: "RunOptions") -> tuple[str, ...]:
     """Return the `NodeDescription.engine_features` that a node needs for these options."""
-    needed = {CDI for device in options.devices if is_cdi_name(device)}
-    needed |= {CDI if parse_gpus(text).driver == CDI else GPU for text in options.gpus}
+    requests = [parse_gpus(text) for text in options.gpus]
+    names = list(filter(is_cdi_name, options.devices))
+    names += (name for request in requests if request.driver == CDI for name in request.ids)
+    needed = {CDI if request.driver == CDI else GPU for request in requests}
+    if names:
+        needed |= {CDI, *map(device_feature, names)}
     # The engine also starts the shims of containerd, such as io.containerd.kata.v2, but does not list them.
     if options.runtime and "." not in options.runtime:
         needed.add(runtime_feature(options.runtime))

@@ -14,6 +14,7 @@ from manager.queries.sidecars import main_task_of
 from manager.queries.tasks import (
     in_order,
     is_live,
+    reserved_units,
 )
 from manager.state.store import Event, EventKind, Transaction, View
 from manager.state.worklist import Worklist
@@ -98,8 +99,9 @@ class _FreeResources:
         if task.spec.resources is None and not task.generic:
             return True
         asked = _reservations(task)
-        named = {item for item in task.generic if item.id}
-        counted = [item for item in task.generic if not item.id]
+        units = reserved_units(task)
+        named = {item for item in units if item.id}
+        counted = [item for item in units if not item.id]
         if asked.nano_cpus > self._nano_cpus or asked.memory_bytes > self._memory_bytes:
             return False
         if not named <= self._named or any(item.value > self._counted[item.kind] for item in counted):

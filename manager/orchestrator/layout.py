@@ -93,8 +93,11 @@ class Layout:
         more = self._counts[there[:part]] - self._counts[here[:part]]
         return more >= 0 or (more == -1 and self._loads[place.former] >= self._loads[place.node_id])
 
-    def next_move(self, excluded: Collection[str] = ()) -> Move | None:
-        """Return the next move, or None if no move is an improvement. Nodes in `excluded` get no tasks."""
+    def next_move(self, excluded: Collection[str] = (), evens_loads: bool = True) -> Move | None:
+        """Return the next move, or None if no move is an improvement. Nodes in `excluded` get no tasks.
+
+        Without `evens_loads`, only a better spread of the service itself is an improvement.
+        """
         sources = [self._paths[node_id] for node_id, slots in self._movable.items() if slots and node_id in self._paths]
         targets = [
             path for node_id, path in self._paths.items() if node_id not in excluded and not self._is_full(node_id)
@@ -109,7 +112,7 @@ class Layout:
                     return self._move(source, target)
                 load_moves += self._load_moves(fullest[place], emptiest[place], depth)
         gain, source, target = max(load_moves, default=(0, (), ()))
-        return self._move(source, target) if gain > 1 else None
+        return self._move(source, target) if evens_loads and gain > 1 else None
 
     def _move(self, source: _Path, target: _Path) -> Move:
         return Move(max(self._movable[source[-1]]), target[-1])

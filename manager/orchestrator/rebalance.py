@@ -6,7 +6,7 @@ To move a task, a new task for its slot is created on the target node. The old t
 start (or runs, with start-first).
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 
 from core.clock import SECOND
@@ -19,11 +19,14 @@ from manager.orchestrator.update_status import is_unfinished
 from manager.queries.bindings import group_bindings
 from manager.queries.conditions import group_serves
 from manager.queries.data import unbound_data
-from manager.queries.nodes import node_changed
+from manager.queries.nodes import hostname_of, node_changed
 from manager.queries.pressure import is_last_choice
 from manager.queries.sidecars import main_task_of, members_of, tasks_beside
-from manager.queries.tasks import ended_by_itself, holds_slot, in_order, is_unplaceable, new_task
+from manager.queries.tasks import ended_by_itself, example_task, holds_slot, in_order, is_unplaceable, new_task
 from manager.queries.unnamed import has_unnamed_data
+from manager.scheduler.dry_run import Demand, why_no_node
+from manager.scheduler.requirements import current_requirements
+from manager.scheduler.verdicts import objections_on
 from manager.state.store import Event, EventKind, Slot, Transaction, View, slot_of
 from manager.state.worklist import Timers, Worklist
 from manager.stops.gate import stop, why_must_stay
@@ -141,7 +144,8 @@ class Rebalancer:
         else:
             self._begin(tx, service, run, rebalance, now)
             if not (run.moves or run.unsettled or moved):
-                rebalance = replace(rebalance, completed_at=now)
+                error = _why_uneven(tx, service, run.layout, self._excluded[service_id])
+                rebalance = replace(rebalance, completed_at=now, error=error)
         if rebalance != service.rebalance:
             tx.update(replace(service, rebalance=rebalance))
         if rebalance.completed_at:
@@ -197,6 +201,26 @@ def _abort_reason(service: Service, now: int) -> str:
         limit = format_duration(PROGRESS_LIMIT)
         return f"no task could be moved for {limit}: see `pyswarm service explain {service.spec.name}`"
     return ""
+
+
+def _why_uneven(view: View, service: Service, layout: Layout, excluded: Collection[str]) -> str:
+    """Return why a node that should get a task cannot take one; empty if the tasks are spread.
+
+    A node that could not even run the task alone should get none.
+    """
+    task = example_task(service)
+    wanted = current_requirements(task, view)
+    unsuitable = {node_id for node_id in excluded if why_no_node(view, Demand(task, wanted, node_id))}
+    move = layout.next_move(unsuitable, evens_loads=False)
+    node = view.node(move.node_id) if move is not None and move.node_id in excluded else None
+    if node is None:
+        return ""
+    if objections := objections_on(view, task, node):
+        reason = "; ".join(text for objection in objections for text in objection.reasons)
+    else:
+        cause = "it is under pressure or impaired" if is_last_choice(node) else "a try there has failed"
+        reason = f"{cause}; see `pyswarm service explain {service.spec.name}`"
+    return f"the tasks are not spread evenly, because {hostname_of(node)} cannot take one: {reason}"
 
 
 def _may_move(view: View, task: Task) -> bool:

@@ -10,6 +10,7 @@ from core.clock import SECOND
 from core.ids import IdSource
 from core.model import (
     FailureStreak,
+    GenericResource,
     Node,
     NodeState,
     Placement,
@@ -308,6 +309,16 @@ def was_autoscaled(event: Event) -> bool:
     """Return whether the autoscaler has changed a service's number of replicas. This keeps the spec version."""
     service, old = event.object, event.old
     return isinstance(service, Service) and isinstance(old, Service) and service.autoscale != old.autoscale
+
+
+def reserved_units(task: Task) -> tuple[GenericResource, ...]:
+    """Return the generic resources that only this task has. With a reservation of 0, it shares the kind's units."""
+    reservations = task.spec.resources.reservations if task.generic and task.spec.resources else None
+    if reservations is None:
+        return task.generic
+    kinds = {item.kind for item in reservations.generic if item.value}
+    shared = {item.kind for item in reservations.generic} - kinds
+    return tuple(item for item in task.generic if item.kind not in shared)
 
 
 def replicas_of(service: Service) -> int:

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from core.executors import EXECUTOR_LABEL, NATIVE
 from core.model import Availability, NodeState, Objection, Platform, Plugin, Role
 from core.model.tunnels import WIREGUARD
-from core.settings.run_options import CDI, GPU
+from core.settings.run_options import CDI, GPU, device_of
 from core.units import format_size
 from core.words import pluralize
 from manager.queries.constraints import Constraint, is_engine_label, is_label, label_name, matches, value_of
@@ -54,7 +54,9 @@ def on_resources(wanted: Requirements, node: NodeInfo) -> Iterator[str]:
         yield f"needs {missing} more memory; {free} of {format_size(total.memory_bytes)} free"
     for kind, number in wanted.generic:
         free_units = node.generic.get(kind, 0)
-        if number > free_units:
+        if not number and not node.has_units(kind, 0):
+            yield f"has no {kind}: declare it with `pyswarm daemon --generic-resource`, or in the engine's daemon.json"
+        elif number > max(0, free_units):
             has = sum(units(item) for item in total.generic if item.kind == kind)
             yield f"needs {number - free_units} more {kind}; {max(0, free_units)} of {has} free"
 
@@ -89,11 +91,13 @@ def on_version(wanted: Requirements, node: NodeInfo) -> Iterator[str]:
 
 
 def on_engine_features(wanted: Requirements, node: NodeInfo) -> Iterator[str]:
-    for feature in sorted(set(wanted.engine_features) - node.engine_features):
+    for feature in sorted(node.lacks_features(wanted.engine_features)):
         if feature == GPU:
             yield "its engine offers no GPUs: install the GPU's container toolkit on that node, and restart the engine"
         elif feature == CDI:
             yield "its engine offers no CDI devices: update it to 28.2, or enable the feature cdi in its daemon.json"
+        elif device := device_of(feature):
+            yield f"has no CDI device {device}: `docker info` there lists the devices of its CDI files"
         else:
             yield f"its engine has no {feature}: add it to `runtimes` in the engine's daemon.json"
 

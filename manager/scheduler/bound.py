@@ -3,7 +3,7 @@
 The scheduler places them one at a time, because each may decide a volume's home.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import NamedTuple, Protocol
 
 from core.model import Node, Task, VolumeClaim
@@ -59,12 +59,22 @@ class Storage(Protocol):
 
 
 class BoundTasks:
-    """The ids of tasks to place now, and of tasks that wait for a change."""
+    """The ids of tasks to place now, and of tasks that wait for a change.
 
-    def __init__(self) -> None:
+    `has_task` returns whether the service with this id has a task on a node.
+    """
+
+    def __init__(self, has_task: Callable[[str], bool]) -> None:
+        self._has_task = has_task
         self.due: Worklist[str] = Worklist()
-        self.waiting: dict[str, None] = {}
+        self.waiting: dict[str, str] = {}
+        """Maps task ids to service ids."""
 
     def wake(self) -> None:
+        """Make the waiting tasks due, beginning with one of each service that has none."""
+        oldest: dict[str, str] = {}
+        for task_id, service_id in self.waiting.items():
+            oldest.setdefault(service_id, task_id)
+        self.due.extend(task_id for service_id, task_id in oldest.items() if not self._has_task(service_id))
         self.due.extend(self.waiting)
         self.waiting.clear()

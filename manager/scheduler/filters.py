@@ -57,7 +57,7 @@ def explain(objections: Mapping[Filter, int]) -> str:
 def _has_resources(wanted: Requirements, node: NodeInfo) -> bool:
     if wanted.nano_cpus > node.nano_cpus or wanted.memory_bytes > node.memory_bytes:
         return False
-    return all(number <= node.generic.get(kind, 0) for kind, number in wanted.generic)
+    return all(node.has_units(kind, number) for kind, number in wanted.generic)
 
 
 def _has_plugins(wanted: Requirements, node: NodeInfo) -> bool:
@@ -134,7 +134,7 @@ FILTERS = (
     Filter(
         name="engine features",
         concerns=lambda wanted: bool(wanted.engine_features),
-        accepts=lambda wanted, node: node.is_native or node.engine_features.issuperset(wanted.engine_features),
+        accepts=lambda wanted, node: node.is_native or not node.lacks_features(wanted.engine_features),
         objection="missing runtime or GPU on {nodes}",
         advise=advice.on_engine_features,
     ),

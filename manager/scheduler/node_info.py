@@ -15,6 +15,7 @@ from core.model import (
     Resources,
 )
 from core.settings.engine_needs import is_native
+from core.settings.run_options import CDI_LIST, device_of
 from manager.queries.platforms import platform_of
 from manager.scheduler.requirements import Requirements, units
 
@@ -147,16 +148,28 @@ class NodeInfo:
         """Return the number of the service's tasks on this node. Tasks that are being stopped do not count."""
         return sum(claim.counts and claim.service_id == service_id for claim in self.claims.values())
 
+    def has_units(self, kind: str, number: int) -> bool:
+        """Return whether this many units are free. For 0, the node only has to have the kind."""
+        if number:
+            return number <= self.generic.get(kind, 0)
+        return any(item.kind == kind for item in self.resources.generic)
+
+    def lacks_features(self, wanted: Iterable[str]) -> list[str]:
+        """Return the missing engine features. An engine that cannot list its CDI devices may have any."""
+        missing = (feature for feature in wanted if feature not in self.engine_features)
+        return [feature for feature in missing if CDI_LIST in self.engine_features or not device_of(feature)]
+
     def assign_generic_resources(self, wanted: Iterable[tuple[str, int]]) -> tuple[GenericResource, ...]:
         """Return generic resources for a task that fits on this node.
 
-        Use free named resources first, and unnamed units for the rest.
+        Use free named resources first, and unnamed units for the rest. For 0, give all named ones, to be shared.
         """
         held = {resource for claim in self.claims.values() for resource in claim.generic}
         given: list[GenericResource] = []
         for kind, number in wanted:
-            free = [one for one in self.resources.generic if one.kind == kind and one.id and one not in held]
-            given += free[:number]
+            named = [one for one in self.resources.generic if one.kind == kind and one.id]
+            free = [one for one in named if one not in held]
+            given += free[:number] if number else named
             if number > len(free):
                 given.append(GenericResource(kind, value=number - len(free)))
         return tuple(given)

@@ -1,11 +1,12 @@
 """The scheduler's index of all nodes and their tasks. A pool has the suitable nodes for one set of requirements."""
 
 from collections.abc import Callable, Container, Iterator, Mapping
-from itertools import islice
+from itertools import chain, islice
 
-from core.model import Node, Task, TaskState
+from core.model import Node, NodeState, Task, TaskState
 from manager.queries.impairments import impairment_of
 from manager.queries.pressure import shortages_of
+from manager.queries.tasks import reserved_units
 from manager.scheduler.filters import filters_for, objection_of
 from manager.scheduler.node_info import Claim, Group, NodeInfo
 from manager.scheduler.pool import Pool
@@ -47,6 +48,11 @@ class Nodes:
     def copies(self, group: Group) -> Mapping[NodeInfo, int]:
         """Count the group's tasks on each node."""
         return self._copies.get(group, _NOWHERE)
+
+    def has_task(self, service_id: str) -> bool:
+        """Return whether the service has a task on a node that is not down."""
+        nodes = chain(self.copies((service_id, False)), self.copies((service_id, True)))
+        return any(info.node.status.state is not NodeState.DOWN for info in nodes)
 
     def pool(self, requirements: Requirements) -> Pool:
         latest = self._latest
@@ -148,7 +154,7 @@ class Nodes:
     def place(self, task: Task, info: NodeInfo, requirements: Requirements) -> None:
         """Reserve the task's resources on the node. The node must not have a claim of this task yet."""
         counts = task.desired_state < TaskState.SHUTDOWN
-        claim = Claim(task.service_id, requirements, task.generic, counts, task.is_on_trial, task.replaces)
+        claim = Claim(task.service_id, requirements, reserved_units(task), counts, task.is_on_trial, task.replaces)
         if self._last_claim is None or claim != self._last_claim:
             self._last_claim = claim
         info.hold(task.id, self._last_claim)

@@ -1,7 +1,7 @@
 """Tasks that wait for a node, in batches with the same requirements."""
 
 from collections import OrderedDict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain, islice
 
 from core.clock import SECOND
@@ -33,6 +33,7 @@ class Batch:
         "_reason_time",
         "_unexplained",
         "group",
+        "is_first",
         "key",
         "node_id",
         "preferences",
@@ -52,6 +53,8 @@ class Batch:
         self.waits_on: Requirements | str = self.node_id or requirements
         self.suspended = False
         """Whether the batch waits for a change of the nodes."""
+        self.is_first = False
+        """Whether the batch's next task needs room, and would be the first of its service."""
         self._reason = ""
         self._outdated = False
         """Whether the explained tasks still have an earlier reason."""
@@ -106,20 +109,47 @@ class Batch:
         return not self._unexplained
 
 
+class _Line:
+    """Waiting batches with equal requirements: those with `is_first`, then the others, each in order of arrival."""
+
+    __slots__ = ("_first", "_others")
+
+    def __init__(self) -> None:
+        self._first: OrderedDict[BatchKey, None] = OrderedDict()
+        self._others: OrderedDict[BatchKey, None] = OrderedDict()
+
+    def __iter__(self) -> Iterator[BatchKey]:
+        return chain(self._first, self._others)
+
+    def __bool__(self) -> bool:
+        return bool(self._first or self._others)
+
+    def add(self, batch: Batch) -> None:
+        (self._first if batch.is_first else self._others)[batch.key] = None
+
+    def remove(self, batch: Batch) -> None:
+        del (self._first if batch.is_first else self._others)[batch.key]
+
+
 class Queue:
     """Batches to schedule now, and batches that wait for a change of the nodes.
 
     Batches with equal requirements can use the same nodes. So after a change of the nodes, only the first of these
     batches is tried. The next batch is tried if the first batch finds a node.
+
+    Room may be scarce, so each service gets its first task before any gets a further one. `has_task` returns whether
+    the service with this id has one.
     """
 
-    def __init__(self, cache: RequirementsCache) -> None:
+    def __init__(self, cache: RequirementsCache, has_task: Callable[[str], bool]) -> None:
         self._cache = cache
+        self._has_task = has_task
         self._batches: dict[BatchKey, Batch] = {}
         # After many deletions, an OrderedDict finds its first key faster than a dict.
         self._due_on_node: OrderedDict[BatchKey, None] = OrderedDict()
+        self._due_first: OrderedDict[BatchKey, None] = OrderedDict()
         self._due: OrderedDict[BatchKey, None] = OrderedDict()
-        self._waiting: dict[Requirements | str, OrderedDict[BatchKey, None]] = {}
+        self._waiting: dict[Requirements | str, _Line] = {}
         self._reasons: dict[Requirements | str, str] = {}
         """The latest reason why batches with equal requirements wait."""
         self._wake_times: dict[BatchKey, int] = {}
@@ -174,12 +204,16 @@ class Queue:
     def due(self) -> Iterator[Batch]:
         """Yield the next batch to schedule, until all batches are suspended.
 
-        Batches with a preset node come first. The batches take turns, so that large batches do not block the others.
+        Batches with a preset node come first, and then those with `is_first`. The batches take turns, so that large
+        batches do not block the others.
         """
-        while queue := self._due_on_node or self._due:
-            key = next(iter(queue))
-            queue.move_to_end(key)
-            yield self._batches[key]
+        while queue := self._due_on_node or self._due_first or self._due:
+            batch = self._batches[next(iter(queue))]
+            if batch.is_first and self._has_task(batch.service_id):
+                self._activate(batch)
+            else:
+                queue.move_to_end(batch.key)
+                yield batch
 
     def suspend(self, batch: Batch, until: int | None = None) -> None:
         """Let the batch wait for a change of the nodes, at most until the time `until` (ns).
@@ -187,6 +221,7 @@ class Queue:
         An empty batch is removed instead.
         """
         self._due_on_node.pop(batch.key, None)
+        self._due_first.pop(batch.key, None)
         self._due.pop(batch.key, None)
         if not batch:
             del self._batches[batch.key]
@@ -196,7 +231,7 @@ class Queue:
             self._forget_reason(batch.waits_on)
             return
         batch.suspended = True
-        self._waiting.setdefault(batch.waits_on, OrderedDict())[batch.key] = None
+        self._waiting.setdefault(batch.waits_on, _Line()).add(batch)
         if until is not None:
             self._wake_times[batch.key] = until
 
@@ -214,14 +249,20 @@ class Queue:
 
     def _activate(self, batch: Batch) -> None:
         self._resume(batch)
-        (self._due_on_node if batch.node_id else self._due)[batch.key] = None
+        if batch.node_id:
+            self._due_on_node[batch.key] = None
+            return
+        batch.is_first = batch.requirements.takes_room and not self._has_task(batch.service_id)
+        queue, other = (self._due_first, self._due) if batch.is_first else (self._due, self._due_first)
+        other.pop(batch.key, None)
+        queue[batch.key] = None
 
     def _resume(self, batch: Batch) -> None:
         if batch.suspended:
             batch.suspended = False
             self._wake_times.pop(batch.key, None)
             waiting = self._waiting[batch.waits_on]
-            del waiting[batch.key]
+            waiting.remove(batch)
             if not waiting:
                 del self._waiting[batch.waits_on]
                 self._forget_reason(batch.waits_on)

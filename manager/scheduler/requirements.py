@@ -86,6 +86,11 @@ class Requirements(NamedTuple):
     member_nodes: frozenset[str] = frozenset()
     """The ids of the nodes that have another member of a service with a quorum. They change too."""
 
+    @property
+    def takes_room(self) -> bool:
+        """Whether the task can keep tasks of other services off its node."""
+        return bool(self.nano_cpus or self.memory_bytes or self.generic or self.host_ports)
+
 
 ANYTHING = Requirements()
 

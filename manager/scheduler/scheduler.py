@@ -103,8 +103,8 @@ class Scheduler:
         """Maps network ids to the features that the network needs besides `overlay`."""
         cache = RequirementsCache(self._features, view)
         self._nodes = Nodes(cache, self._is_suspect)
-        self._queue = Queue(cache)
-        self._bound = BoundTasks()
+        self._queue = Queue(cache, self._nodes.has_task)
+        self._bound = BoundTasks(self._nodes.has_task)
         self._failures = Failures()
         self._unwanted: set[str] = set()
 
@@ -216,11 +216,12 @@ class Scheduler:
 
     def _schedule(self, batch: Batch, tx: Transaction, now: int, limit: int) -> int:
         """Assign up to `limit` tasks, or store why they have no node. Return the number of processed tasks."""
-        penalties, wanted = self._penalties(batch, tx, now), min(limit, len(batch))
+        wanted = 1 if batch.is_first else min(limit, len(batch))
+        penalties = self._penalties(batch, tx, now)
         pool = self._pool(batch, penalties, tx, wanted)
         places = self._places(batch, pool, penalties, tx, wanted)
         placed = 0
-        for task in self._tasks(batch, batch.first(limit), tx):
+        for task in self._tasks(batch, batch.first(wanted), tx):
             info = next(places, None)
             if info is None:
                 return placed + self._store_reason(batch, pool.explain(), tx, now, limit - placed)
@@ -285,7 +286,7 @@ class Scheduler:
                 if claims and self._bound.waiting:
                     self._bound.wake()  # waiting tasks may share a volume that has a new home
             return
-        self._bound.waiting[task.id] = None
+        self._bound.waiting[task.id] = task.service_id
         if len(members) > 1 and found.startswith(NO_SUITABLE_NODE):
             found += f"; {describe_group(members, batch.requirements)}"
         for member in members:

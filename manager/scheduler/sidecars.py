@@ -45,10 +45,12 @@ def describe_group(members: Sequence[Task], wanted: Requirements) -> str:
 
 
 def _add(one: Requirements, other: Requirements) -> Requirements:
+    generic = Counter(dict(one.generic))
+    generic.update(dict(other.generic))  # unlike `+`, this keeps reservations of 0
     return one._replace(
         nano_cpus=one.nano_cpus + other.nano_cpus,
         memory_bytes=one.memory_bytes + other.memory_bytes,
-        generic=tuple(sorted((Counter(dict(one.generic)) + Counter(dict(other.generic))).items())),
+        generic=tuple(sorted(generic.items())),
         plugins=_union(one.plugins, other.plugins),
         constraints=_union(one.constraints, other.constraints),
         platforms=_common(one.platforms, other.platforms),

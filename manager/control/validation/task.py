@@ -104,8 +104,8 @@ def _validate_generic(reservations: Resources) -> None:
     for resource in reservations.generic:
         if not resource.kind:
             raise InvalidArgument("a generic resource needs a name: write it like gpu=2")
-        if not resource.id and resource.value < 1:
-            raise InvalidArgument(f"the number of {resource.kind} must be at least 1")
+        if not resource.id and resource.value < 0:
+            raise InvalidArgument(f"the number of {resource.kind} must not be negative")
 
 
 def validate_run_options(options: RunOptions, spec: TaskSpec) -> None:

@@ -178,7 +178,7 @@ def _host_config(task: Task, api_version: tuple[int, int]) -> dict[str, Any]:
     meaningful_if_zero = {"Init": spec.init, "MemorySwappiness": requirements.memory_swappiness}
     non_empty = {key: value for key, value in config.items() if value}
     stated = {key: value for key, value in meaningful_if_zero.items() if value is not None}
-    return non_empty | stated | host_options(options, api_version)
+    return non_empty | stated | host_options(options, task.generic, api_version)
 
 
 def _security_options(privileges: Privileges | None) -> list[str]:

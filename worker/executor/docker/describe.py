@@ -1,17 +1,24 @@
 """Reads the node's description from the engine's /info."""
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from core.docker import engine_swarm
 from core.model import GenericResource, NodeDescription, Platform, Plugin, Resources
-from core.settings.run_options import CDI, GPU, runtime_feature
+from core.settings.run_options import CDI, CDI_LIST, GPU, device_feature, runtime_feature
 from worker.engine.calls import Engine
 from worker.network.host_subnets import summarized
 
 GPU_PROGRAMS = ("nvidia-container-runtime-hook", "nvidia-cdi-hook", "amd-container-runtime")
 """The engine does not report whether it offers GPUs. It does so if it finds one of these programs."""
 _MOST_SWARM_SUBNETS = 250
+_MOST_DEVICES = 500
+"""A node with more CDI devices lists none, because each manager stores the list."""
+_LISTS_DEVICES = (28, 2)
+"""The first engine with `DiscoveredDevices`. The version decides, because an engine may omit an empty list."""
+_AMD_THROUGH_CDI = (29, 3)
+"""The first engine that needs only a CDI file to serve `gpus` with AMD's GPUs."""
 
 
 def description(
@@ -49,9 +56,14 @@ async def swarm_subnets(engine: Engine, info: Mapping[str, Any]) -> tuple[str, .
 def _features(info: Mapping[str, Any], has_gpu_program: bool) -> Iterator[str]:
     runtimes = info.get("Runtimes") or {}
     yield from map(runtime_feature, runtimes)
+    version = tuple(map(int, re.findall(r"\d+", info["ServerVersion"])[:2]))
+    devices = {item["ID"] for item in info.get("DiscoveredDevices") or () if item["Source"] == CDI}
     if info.get("CDISpecDirs"):
         yield CDI
-    if runtimes.keys() & {"nvidia", "amd"} or has_gpu_program:
+        if version >= _LISTS_DEVICES and len(devices) <= _MOST_DEVICES:
+            yield from (CDI_LIST, *map(device_feature, devices))
+    has_amd_device = version >= _AMD_THROUGH_CDI and any(name.startswith("amd.com/gpu=") for name in devices)
+    if runtimes.keys() & {"nvidia", "amd"} or has_gpu_program or has_amd_device:
         yield GPU
 
 

@@ -1,15 +1,18 @@
 """Converts a task's RunOptions to fields of the engine's HostConfig."""
 
+import re
 from collections.abc import Iterable
 from typing import Any
 
-from core.model import RunOptions
-from core.settings.run_options import CDI, host_devices, is_cdi_name, parse_gpus
+from core.model import GenericResource, RunOptions
+from core.settings.run_options import CDI, GPU, GpuRequest, host_devices, is_cdi_name, parse_gpus
 from worker.task_errors import TaskError
 
 UNCONFINED_PATHS = "systempaths=unconfined"
 """The engine does not know this security option. Docker's command sends empty lists of protected paths instead."""
 _ANNOTATIONS_API = (1, 43)
+_GPU_ID = re.compile(r"\d+(:\d+)?|(GPU|MIG)-\S+|0x[0-9A-Fa-f]+")
+"""An index, or a UUID of NVIDIA or AMD. The engine would refuse a unit with any other name."""
 _TUNING = {
     "memswap_limit": "without swap",
     "mem_swappiness": "swappiness",
@@ -21,9 +24,12 @@ _TUNING = {
 """Options without which a container still works, and a part of the engine's warning if the kernel lacks them."""
 
 
-def host_options(options: RunOptions, api_version: tuple[int, int]) -> dict[str, Any]:
+def host_options(
+    options: RunOptions, assigned: Iterable[GenericResource], api_version: tuple[int, int]
+) -> dict[str, Any]:
     """Return the fields that `options` set, except SecurityOpt, which has another source too.
 
+    `assigned` are the task's generic resources.
     Raises TaskError for an option that an engine of `api_version` would ignore.
     """
     if options.annotations and api_version < _ANNOTATIONS_API:
@@ -35,7 +41,7 @@ def host_options(options: RunOptions, api_version: tuple[int, int]) -> dict[str,
             for source, target, permissions in host_devices(options)
         ],
         "DeviceCgroupRules": list(options.device_cgroup_rules),
-        "DeviceRequests": _device_requests(options),
+        "DeviceRequests": _device_requests(options, assigned),
         "PidMode": options.pid,
         "IpcMode": options.ipc,
         "UTSMode": options.uts,
@@ -74,7 +80,14 @@ def is_about_tuning(warning: str, options: RunOptions) -> bool:
     return any(getattr(options, name) and part in warning for name, part in _TUNING.items())
 
 
-def _device_requests(options: RunOptions) -> list[dict[str, Any]]:
+def _gpu_requests(options: RunOptions, assigned: Iterable[GenericResource]) -> list[GpuRequest]:
+    """Return the requests, with the assigned GPUs in place of a number, which would always select the first ones."""
+    ids = [unit.id for unit in assigned if GPU in unit.kind.lower() and _GPU_ID.fullmatch(unit.id)]
+    requests = map(parse_gpus, options.gpus)
+    return [request._replace(number=0, ids=ids) if ids and request.number else request for request in requests]
+
+
+def _device_requests(options: RunOptions, assigned: Iterable[GenericResource]) -> list[dict[str, Any]]:
     requests: list[dict[str, Any]] = [
         {
             "Driver": request.driver,
@@ -83,7 +96,7 @@ def _device_requests(options: RunOptions) -> list[dict[str, Any]]:
             "Capabilities": [request.capabilities],
             "Options": request.options,
         }
-        for request in map(parse_gpus, options.gpus)
+        for request in _gpu_requests(options, assigned)
     ]
     if names := list(filter(is_cdi_name, options.devices)):
         requests.append({"Driver": CDI, "DeviceIDs": names})

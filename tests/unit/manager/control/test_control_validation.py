@@ -204,7 +204,7 @@ MEMORY = Resources(memory_bytes=64 << 20)
         (requirements(limits=MEMORY, swap_bytes=-2), "swap cannot be below -1"),
         (requirements(memory_swappiness=101), "from 0 to 100"),
         (generic(GenericResource("", value=1)), "a generic resource needs a name"),
-        (generic(GenericResource("gpu")), "the number of gpu must be at least 1"),
+        (generic(GenericResource("gpu", value=-1)), "the number of gpu must not be negative"),
         (requirements(limits=Resources(generic=(GenericResource("gpu", value=1),))), "cannot be limited"),
         (with_task(placement=Placement(max_replicas=-1)), "replicas per node cannot be negative"),
     ],

@@ -174,8 +174,17 @@ def test_full_node_is_skipped_and_only_the_moved_task_stops() -> None:
     rebalance(cluster, service)
     cluster.run_agents()
     assert where(cluster, service) == {"node-0": 3, "node-2": 1}
-    assert (state(cluster, service).moved, state(cluster, service).error) == (1, "")
+    assert state(cluster, service).moved == 1
+    assert state(cluster, service).error.endswith("host-node-2 cannot take one: needs 1 more CPU; 0 of 1 free")
     assert len(before & {task.id for task in cluster.running(service.id)}) == 3
+
+
+def test_node_that_is_too_small_for_any_task_is_no_error() -> None:
+    cluster, service = on_one_node(4, resources=ResourceRequirements(reservations=Resources(nano_cpus=CPU)))
+    cluster.put_node(make_node("node-1", cpus=0))
+    rebalance(cluster, service)
+    cluster.run_agents()
+    assert (bool(state(cluster, service).completed_at), state(cluster, service).error) == (True, "")
 
 
 def test_node_on_which_the_new_task_fails_is_not_tried_again() -> None:

@@ -19,12 +19,15 @@ from core.model import (
     PortConfig,
     Protocol,
     PublishMode,
+    ResourceRequirements,
+    Resources,
     TaskState,
     VolumeOptions,
 )
 from manager.scheduler.node_info import Claim, NodeInfo
 from manager.scheduler.requirements import Requirements, requirements_of
 from tests.support.memory.scheduling import Scheduling, waiting_task
+from tests.support.memory.small_cluster import SmallCluster, spec
 from tests.support.memory.stage import make_node
 
 GPUS = [GenericResource("gpu", name) for name in ("UUID1", "UUID2", "UUID3")]
@@ -51,6 +54,7 @@ def test_SCH_24_named_resource_is_assigned_to_one_task():
     stage = Scheduling()
     stage.put(make_node("node", generic=GPUS))
     first, second = stage.waiting("a", 2, generic={"gpu": 1})
+    stage.run()
     (third,) = stage.waiting("b", generic={"gpu": 2})
     stage.run()
     assert sorted(names(stage, first) + names(stage, second)) == ["UUID1", "UUID2"]
@@ -258,3 +262,25 @@ def test_task_needs_a_node_in_the_ingress_network_if_only_the_kernel_forwards_it
 ):
     port = PortConfig(protocol=protocol, target_port=80, published_port=80, publish_mode=mode)
     assert requirements_of(replace(waiting_task("a", "a"), ports=(port,))).network_features == features
+
+
+@pytest.mark.parametrize("units", [GPUS[:1], [GenericResource("gpu", value=1)]])
+def test_SCH_24_reservation_of_0_needs_the_kind_and_takes_nothing(units: list[GenericResource]):
+    cluster = SmallCluster()
+    cluster.put_node(make_node("plain"))
+
+    def reserving(name: str, replicas: int, number: int) -> str:
+        reservations = Resources(generic=(GenericResource("gpu", value=number),))
+        return cluster.create(spec(replicas, name=name, resources=ResourceRequirements(reservations=reservations))).id
+
+    shared = reserving("shared", 2, 0)
+    assert {task.status.err for task in cluster.live(shared)} == {NO_RESOURCES}
+    cluster.put_node(make_node("card", generic=units))
+    cluster.run_agents()
+    services = [shared, reserving("own", 1, 1), reserving("later", 1, 0)]
+    cluster.run_agents()
+    cluster.change_leader()
+    cluster.run_agents()
+    tasks = [task for service in services for task in cluster.tasks(service)]
+    assert [(task.node_id, task.status.state) for task in tasks] == [("card", TaskState.RUNNING)] * 4
+    assert tasks[0].generic == tuple(unit for unit in units if unit.id)

@@ -18,6 +18,7 @@ from core.model import (
     PublishMode,
     ResourceRequirements,
     Resources,
+    RunOptions,
     SELinuxContext,
     TaskSpec,
     TmpfsOptions,
@@ -146,6 +147,25 @@ def test_generic_resources_are_environment_variables():
     given = (GenericResource("gpu", "a"), GenericResource("gpu", "b"), GenericResource("ssd", value=3))
     config = container_config(dataclasses.replace(make_task(), generic=given), "cluster-1", "node-1", (1, 44))
     assert config["Env"] == ["DOCKER_RESOURCE_GPU=a,b", "DOCKER_RESOURCE_SSD=3"]
+
+
+@pytest.mark.parametrize(
+    ("gpus", "unit", "count", "ids"),
+    [
+        ("1", GenericResource("NVIDIA-GPU", "GPU-45cbf7b3"), 0, ["GPU-45cbf7b3"]),
+        ("all", GenericResource("gpu", "0x1234abcd"), 0, ["0x1234abcd"]),
+        ("device=1", GenericResource("gpu", "GPU-45cbf7b3"), 0, ["1"]),
+        ("1", GenericResource("gpu", "left"), 1, []),
+        ("1", GenericResource("gpu", value=1), 1, []),
+        ("1", GenericResource("licence", "0x1234abcd"), 1, []),
+    ],
+)
+def test_assigned_gpus_replace_the_number_of_a_request(gpus, unit, count, ids):
+    task = make_task()
+    container = dataclasses.replace(task.spec.container, run_options=RunOptions(gpus=(gpus,)))
+    task = dataclasses.replace(task, spec=dataclasses.replace(task.spec, container=container), generic=(unit,))
+    (request,) = container_config(task, "cluster-1", "node-1", (1, 44))["HostConfig"]["DeviceRequests"]
+    assert (request["Count"], request["DeviceIDs"]) == (count, ids)
 
 
 def test_scheduled_time_is_an_environment_variable():

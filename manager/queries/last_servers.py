@@ -5,7 +5,8 @@ Such a node cannot learn the address of a new task, so its containers cannot ans
 
 from collections.abc import Collection
 
-from core.model import Availability, Node, Task, TaskState
+from core.model import Availability, Node, Service, Task, TaskSpec, TaskState
+from core.settings.routes import is_router
 from core.settings.service import settings_of
 from manager.queries.bindings import stays_with_data
 from manager.queries.clients import has_active_version
@@ -37,14 +38,18 @@ def may_need(view: View, task: Task, server: Task) -> bool:
     """
     if server.service_id == task.service_id or server.node_id == task.node_id:
         return False
-    own = {network.network_id for network in task.spec.networks}
-    if own.isdisjoint(network.network_id for network in server.spec.networks):
+    if not _share_network(task.spec, server.spec):
         return False
     if not server.is_leaving:
         return True
     service = view.service(task.service_id)
     dependencies = service.spec.depends_on if service is not None else ()
     return any(item.service.lower() == server.service_name.lower() for item in dependencies)
+
+
+def _share_network(one: TaskSpec, other: TaskSpec) -> bool:
+    own = {network.network_id for network in one.networks}
+    return any(network.network_id in own for network in other.networks)
 
 
 def has_extended_grace(view: View, node: Node) -> bool:
@@ -77,11 +82,17 @@ def _runs_elsewhere(view: View, server: Task, node_ids: Collection[str]) -> bool
     return any(task.is_on_trial == server.is_on_trial and condition_of(view, task) in RUNS for task in others)
 
 
-def is_avoided(view: View, node: Node | None) -> bool:
-    """Return whether new tasks and clients should go to other nodes.
+def is_avoided(view: View, node: Node | None, service: Service | None = None) -> bool:
+    """Return whether the new tasks of `service`, or by default all clients, should go to other nodes.
 
-    They should not if a service's last tasks are behind a bad link, because only that node's tasks fully reach them.
+    They should not if they may need last tasks behind a bad link, because only that node's tasks fully reach those.
     """
     if node is None or impairment_of(node) is None:
         return False
-    return hang_of(node) is not None or not last_servers(view, [node.id])
+    if hang_of(node) is not None:
+        return True
+    servers = last_servers(view, [node.id])
+    if service is None or is_router(service.spec.task):
+        return not servers
+    others = (server for server in servers if server.service_id != service.id)
+    return not any(_share_network(service.spec.task, server.spec) for server in others)

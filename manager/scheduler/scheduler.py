@@ -395,7 +395,7 @@ class Scheduler:
         # If all links are bad, no node is better, and replicas should still be spread.
         has_sound_node = any(is_usable(info.node) and info not in self._nodes.impaired for info in self._nodes)
         for info in self._nodes.impaired:
-            if hang_of(info.node) or (has_sound_node and is_avoided(view, info.node)):
+            if hang_of(info.node) or (has_sound_node and is_avoided(view, info.node, view.service(batch.service_id))):
                 penalties[info] = penalties.get(info, 0) + _IMPAIRED
         return penalties
 

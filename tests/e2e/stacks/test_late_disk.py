@@ -37,7 +37,9 @@ def test_tasks_wait_until_the_disk_is_mounted_or_given_up(cluster: Cluster, tmp_
         host.poweroff()
         host.poweron()
         for name in SERVICES:
-            wait_for(f"the advice for {name}", lambda name=name: advice in report("service", "explain", f"shop_{name}"), 120)
+            wait_for(
+                f"the advice for {name}", lambda name=name: advice in report("service", "explain", f"shop_{name}"), 120
+            )
         wait_for("status names the disk", lambda: advice in report("status"), 120)
         print(report("status"), report("explain"), sep="\n")
         return report("explain")

@@ -4,13 +4,14 @@ from dataclasses import replace
 
 import pytest
 
-from core.model import ManagerStatus, Placement, Service, ServiceMode, TaskState, UpdateState
+from core.model import ManagerStatus, NetworkReference, Placement, Service, ServiceMode, TaskState, UpdateState
 from core.model.status import NodeReport, ReportCode
 from manager.diagnosis import Code, Severity, of_service
 from manager.diagnosis.cluster import of_managers, of_objects
 from manager.notifications.causes import problems_in
 from manager.queries.clients import is_reachable
 from manager.queries.tasks import is_live
+from tests.support.memory.network_world import BACK
 from tests.support.memory.small_cluster import spec
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 
@@ -98,6 +99,19 @@ def test_new_tasks_avoid_a_node_that_reaches_nobody_and_its_own_clients_keep_its
     new = cluster.deploy(spec(6, name="new"))
     assert {task.node_id for task in cluster.tasks(new.id)} == {"b", "c"}
     assert serving(cluster, web) == "abc"
+
+
+@pytest.mark.parametrize("code", [PACKETS, ReportCode.DATA_PATH])
+def test_only_tasks_that_may_need_its_last_server_go_to_a_node_behind_a_bad_link(cluster, code):
+    cluster.write(lambda tx: tx.create(BACK))
+    for node_id in "abc":
+        report(cluster, node_id, network_features=("overlay",))
+    back = (NetworkReference(BACK.id),)
+    cluster.deploy(spec(name="db", placement=ON_A, networks=back))
+    report(cluster, "a", code)
+    web, other = cluster.deploy(spec(3, networks=back)), cluster.deploy(spec(3, name="other"))
+    assert {task.node_id for task in cluster.tasks(web.id)} == {"a", "b", "c"}
+    assert {task.node_id for task in cluster.tasks(other.id)} == {"b", "c"}
 
 
 def test_heavy_loss_is_one_warning_and_impairs_no_node(cluster):

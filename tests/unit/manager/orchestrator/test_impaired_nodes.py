@@ -4,14 +4,23 @@ from dataclasses import replace
 
 import pytest
 
-from core.model import ManagerStatus, NetworkReference, Placement, Service, ServiceMode, TaskState, UpdateState
+from core.model import (
+    ManagerStatus,
+    Network,
+    NetworkReference,
+    NetworkSpec,
+    Placement,
+    Service,
+    ServiceMode,
+    TaskState,
+    UpdateState,
+)
 from core.model.status import NodeReport, ReportCode
 from manager.diagnosis import Code, Severity, of_service
 from manager.diagnosis.cluster import of_managers, of_objects
 from manager.notifications.causes import problems_in
 from manager.queries.clients import is_reachable
 from manager.queries.tasks import is_live
-from tests.support.memory.network_world import BACK
 from tests.support.memory.small_cluster import spec
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 
@@ -103,10 +112,10 @@ def test_new_tasks_avoid_a_node_that_reaches_nobody_and_its_own_clients_keep_its
 
 @pytest.mark.parametrize("code", [PACKETS, ReportCode.DATA_PATH])
 def test_only_tasks_that_may_need_its_last_server_go_to_a_node_behind_a_bad_link(cluster, code):
-    cluster.write(lambda tx: tx.create(BACK))
+    cluster.write(lambda tx: tx.create(Network("back", spec=NetworkSpec("back"))))
     for node_id in "abc":
         report(cluster, node_id, network_features=("overlay",))
-    back = (NetworkReference(BACK.id),)
+    back = (NetworkReference("back"),)
     cluster.deploy(spec(name="db", placement=ON_A, networks=back))
     report(cluster, "a", code)
     web, other = cluster.deploy(spec(3, networks=back)), cluster.deploy(spec(3, name="other"))

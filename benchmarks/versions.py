@@ -1,7 +1,7 @@
-"""Runs the benchmarks `changes`, `rolling` and `takeover` with this version and with version 0.5.0. It prints JSON.
+"""Runs the benchmarks `changes`, `rolling` and `takeover` with this version and with version 0.6.0. It prints JSON.
 
 Run it with `python -m benchmarks.versions`; `rolling` needs root. The versions take turns, and the same code measures
-both. For each figure, `ratio: current` is the median of this version's ratios to 0.5.0, so less than 1 is faster.
+both. For each figure, `ratio: current` is the median of this version's ratios to 0.6.0, so less than 1 is faster.
 """
 
 import argparse
@@ -20,7 +20,7 @@ from benchmarks.report import figures_in_turns, publish, report_progress
 from benchmarks.target import Pyswarm
 from pyswarm.tools.dev import Host
 from tests.support.lab.cluster import Cluster, new_hosts
-from tests.support.servers.versions import PROJECT, RELEASE_0_5, unpack
+from tests.support.servers.versions import PROJECT, RELEASE_0_6, unpack
 
 Figures = dict[str, float]
 
@@ -95,7 +95,7 @@ def main() -> None:
     options = parser.parse_args()
     results = {}
     with TemporaryDirectory() as folder:
-        sources = {"released": unpack(RELEASE_0_5, Path(folder)), "current": PROJECT}
+        sources = {"released": unpack(RELEASE_0_6, Path(folder)), "current": PROJECT}
         for name in options.only or MEASURES:
             ways = {way: partial(measured, name, way, source, options) for way, source in sources.items()}
             results[name] = figures_in_turns(ways, options.rounds, UNITS[name])

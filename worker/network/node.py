@@ -15,7 +15,7 @@ from core.linux.host_changes import HostChanges, Part
 from core.logs import logger
 from core.model import DNSService, NetworkAck, NetworkError, NetworkUpdate, Task
 from core.model.network import PROBES
-from core.model.status import NodeReport
+from core.model.status import NodeReport, ReportCode
 from core.settings.routes import is_router
 from core.settings.service import settings_of
 from worker.database import Database
@@ -32,7 +32,7 @@ from worker.network.neighbours import raise_neighbour_limits
 from worker.network.peers.data_path import DataPath
 from worker.network.peers.prober import AgentQueries, Prober
 from worker.network.peers.steering import avoiding
-from worker.network.plan import without_unusable_peers
+from worker.network.plan import is_isolated, own_address, without_unusable_peers
 from worker.network.probe import PUBLISHED_PORTS
 from worker.network.setup import HostSetup, OnIngress, remove_all
 from worker.network.state import KnownNetwork, merged
@@ -260,10 +260,20 @@ class NodeNetworks:
 
     def _find_problems(self) -> tuple[NodeReport, ...]:
         try:
-            return self._kernel.problems(self._networks)
+            return (*self._kernel.problems(self._networks), *self._isolation())
         except Exception:  # the networks can work without this advice
             log.exception("cannot check the host's settings for networks")
             return ()
+
+    def _isolation(self) -> tuple[NodeReport, ...]:
+        """Return a report if this node has skipped all others, so that new tasks avoid it."""
+        if not is_isolated(self._described, self._networks, self._node_id):
+            return ()
+        message = (
+            f"this node reaches no other node in its networks, because its address "
+            f"{own_address(self._networks, self._node_id)} is of another kind than theirs: see `pyswarm reconnect`"
+        )
+        return (NodeReport(ReportCode.DATA_PATH, message),)
 
     def _are_ready(self, network_ids: Iterable[str], needs_ingress: bool) -> bool:
         """Return whether all these networks are set up.

@@ -139,6 +139,18 @@ def without_unusable_peers(networks: Networks, node_id: str) -> Networks:
     return found
 
 
+def is_isolated(described: Networks, usable: Networks, node_id: str) -> bool:
+    """Return whether `without_unusable_peers` has left no other node, and so this node's own address is the odd one.
+
+    With only one other node, either address may be the odd one.
+    """
+
+    def others(networks: Networks) -> set[str]:
+        return {peer.node_id for network in networks.values() for peer in network.peers.values()} - {node_id}
+
+    return not others(usable) and len(others(described)) > 1
+
+
 def ingress_network(networks: Networks, unusable: frozenset[str] = frozenset()) -> IngressNetwork | None:
     for network in networks.values():
         if network.settings.ingress:

@@ -49,6 +49,7 @@ def test_member_with_the_other_ip_version_is_named_and_harms_no_other_node(hosts
 
     named = "the other nodes skip this node in their networks: its address fd00:8::3 is an IPv6 address"
     wait_for("status names w2", lambda: named in " ".join(hosts.pyswarm("m1", "status", check=False).split()))
+    wait_for("w2 knows it", lambda: "reaches no other node" in " ".join(hosts.pyswarm("w2", "info").split()))
     before = {task["ID"] for task in hosts.running("web")}
     hosts.pyswarm("m1", "service", "update", "--force", "--detach", "web")
     wait_for("web has new tasks", ignoring_errors(lambda: not before & {task["ID"] for task in hosts.running("web")}))

@@ -2,7 +2,7 @@ from dataclasses import replace
 
 import pytest
 
-from core.model import NetworkService, NetworkUpdate
+from core.model import NetworkPeer, NetworkService, NetworkUpdate
 from tests.unit.worker.network.networks import HERE, known, network, network_id, peer
 from worker.network.plan import (
     EMPTY,
@@ -10,6 +10,7 @@ from worker.network.plan import (
     bridge_name,
     commands,
     device_name,
+    is_isolated,
     mac_address,
     plan,
     without_unusable_peers,
@@ -97,3 +98,11 @@ def test_peer_with_an_unusable_address_is_skipped(address: str, is_encrypted: bo
     fits_the_tunnel = is_encrypted and address == "2001:db8::3"
     expected = ["a", "b", "c"] if fits_the_tunnel else ["a", "b"]
     assert list(usable.peers) == [backend.task_id for backend in usable.backends("db")] == expected
+
+
+@pytest.mark.parametrize(("others", "expected"), [("6", False), ("66", True), ("664", False), ("", False)])
+def test_node_is_isolated_if_it_skips_all_of_several_nodes(others: str, expected: bool) -> None:
+    addresses = {"4": "192.0.2.2", "6": "2001:db8::2"}
+    nodes = (NetworkPeer(f"n{n}", node_id=f"n{n}", node_addr=addresses[version]) for n, version in enumerate(others))
+    described = known(network(1, peer("a", "10.0.1.3"), *nodes))
+    assert is_isolated(described, without_unusable_peers(described, HERE), HERE) is expected

@@ -63,7 +63,7 @@ from proto.ca_pb2_grpc import add_NodeCAServicer_to_server
 from proto.dispatcher_pb2_grpc import add_DispatcherServicer_to_server
 from proto.raft_pb2_grpc import add_RaftServicer_to_server
 from proto.streams_pb2_grpc import add_StreamsServicer_to_server
-from raft import Leadership, Member, open_member, replay_log
+from raft import Leadership, Locked, Member, open_member, replay_log
 
 _LEAD_TIMEOUT = 30.0
 _STOP_GRACE = 0.5
@@ -355,7 +355,10 @@ class Manager:
 
     def _read_log(self) -> Store:
         store, config = Store(), self._config
-        with_log_key(config.log_keys, lambda key: replay_log(config.folder, self._credentials.identity, store, key))
+        try:
+            with_log_key(config.log_keys, lambda key: replay_log(config.folder, self._credentials.identity, store, key))
+        except Locked:  # autolock has changed the key since the start, so a leader has filled the store
+            return self.store
         return store
 
     def _only_root(self) -> bytes:

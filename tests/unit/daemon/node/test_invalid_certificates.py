@@ -7,15 +7,20 @@ from pathlib import Path
 
 import pytest
 
+from core.clock import WallClock
 from core.errors import PermissionDenied, Removed
 from core.model import RootCA
 from identity import root as root_module
+from identity.certificates import read_leaf
 from identity.files import NodeKeys, save
+from identity.keys import new_key_and_csr
 from identity.model import PemBundle
 from identity.root import BACKDATE, ROOT_LIFETIME, issue
 from manager.control import Rotations
 from pyswarm.daemon.node import bootstrap
 from pyswarm.daemon.node_api import JoinRequest
+from raft import Locked
+from raft.storage.keys import load_keys
 from tests.support.data.certificates import DAY, key_and_csr_of_0_6
 from tests.support.fakes.clock import ManualClock
 from tests.support.saved_credentials import load_credentials
@@ -84,6 +89,32 @@ async def test_CA_09_after_the_expiry_managers_return_alone_and_a_worker_by_join
     await join(worker, follower, root.worker_token)
     assert (worker.api.connected, worker.api.status().error) == (True, "")
     assert {node.id for node in await follower.api.control().list_nodes({})} == ids
+
+
+async def test_manager_without_a_leader_signs_its_own_certificate_after_autolock_was_turned_on(
+    nodes: list[LocalNode], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    first, second, *_ = nodes
+    await first.init()
+    await second.join_as_manager(first)
+    cluster = await first.api.control().get_cluster()
+    await first.api.control().update_cluster(cluster.meta.version, replace(cluster.spec, auto_lock=True), Rotations())
+    await eventually("the log is locked", lambda: is_locked(second.folder / "raft"))
+    await first.stop()
+    manager = second.api.manager
+    await eventually("there is no leader", lambda: not any(member.leader for member in manager.members))
+    later = time.time_ns() + 200 * DAY
+    monkeypatch.setattr(WallClock, "now", lambda _: later)
+    response = await manager.authority.renew_own(new_key_and_csr()[1])
+    assert read_leaf(response.certificate).expires_at > later
+
+
+def is_locked(log: Path) -> bool:
+    try:
+        load_keys(log, b"")
+    except Locked:
+        return True
+    return False
 
 
 async def test_CA_10_removed_worker_with_an_expired_certificate_is_told_to_leave(nodes: list[LocalNode]) -> None:

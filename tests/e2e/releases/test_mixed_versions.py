@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.lab.cluster import LONG_HEARTBEAT, fetch, ignoring_errors, new_hosts
 from tests.support.lab.shop import SERVE, Shop, script, web, with_migration
-from tests.support.servers.versions import RELEASE_0_3, RELEASE_0_5, unpack
+from tests.support.servers.versions import RELEASE_0_3, RELEASE_0_5, RELEASE_0_6, Release, unpack
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
@@ -83,7 +83,10 @@ def test_release_waits_for_its_migration_and_is_reverted_on_a_worker_of_the_earl
 
 
 @pytest.mark.parametrize("old_host", ["m1", "w1"])
-def test_server_and_database_are_updated_and_reverted_with_a_daemon_of_0_5(tmp_path: Path, old_host: str) -> None:
+@pytest.mark.parametrize("released", [RELEASE_0_5, RELEASE_0_6], ids=str)
+def test_server_and_database_are_updated_and_reverted_with_a_released_daemon(
+    tmp_path: Path, released: Release, old_host: str
+) -> None:
     def deploy(version: str, text: str = SERVE, exit_code: int = 0) -> None:
         on_worker = {"placement": {"constraints": ["node.role==worker"]}, "update_config": {"monitor": "2s"}}
         services = {
@@ -95,7 +98,7 @@ def test_server_and_database_are_updated_and_reverted_with_a_daemon_of_0_5(tmp_p
         shop.run(*DEPLOY, exit_code=exit_code)
 
     with new_hosts(managers=1, workers=1) as cluster:
-        cluster.start_daemon_from(unpack(RELEASE_0_5, tmp_path / "released"), old_host)
+        cluster.start_daemon_from(unpack(released, tmp_path / "released"), old_host)
         cluster.form()
         shop = Shop(cluster, tmp_path)
         address = cluster.host("m1").address

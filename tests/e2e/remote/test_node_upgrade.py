@@ -12,7 +12,15 @@ from pyswarm.tools.dev.image import built_from_busybox
 from tests.support.lab.cluster import SERVE, fetch
 from tests.support.lab.load import load_on
 from tests.support.servers.repositories import CREDENTIALS
-from tests.support.servers.versions import RELEASE_0_3, RELEASE_0_4, RELEASE_0_5, THIS_VERSION, Release, unpack
+from tests.support.servers.versions import (
+    RELEASE_0_3,
+    RELEASE_0_4,
+    RELEASE_0_5,
+    RELEASE_0_6,
+    THIS_VERSION,
+    Release,
+    unpack,
+)
 from tests.support.system.debian_machine import build_package, with_version
 from tests.support.system.new_machines import LOCK, Machines, laptop, machines
 from tests.support.waiting import wait_for
@@ -89,7 +97,11 @@ def test_released_cluster_is_upgraded_under_load_and_a_node_is_removed(machines,
     assert machines.all["m1"].run("docker", "ps", "-aq").stdout == ""
 
 
-@pytest.mark.parametrize(("release", "version"), [(RELEASE_0_4, "0.4.0.dev0"), (RELEASE_0_5, "0.5.0.dev0")], ids=str)
+@pytest.mark.parametrize(
+    ("release", "version"),
+    [(RELEASE_0_4, "0.4.0.dev0"), (RELEASE_0_5, "0.5.0.dev0"), (RELEASE_0_6, "0.6.0.dev0")],
+    ids=str,
+)
 def test_cluster_is_upgraded_at_the_addresses_that_its_client_has_stored(machines, laptop, tmp_path, release, version):
     add_machines(machines, "m1", "w1")
     own = laptop.program

@@ -12,12 +12,12 @@ import pytest
 from tests.e2e.stalls.engine_log import Container, EngineLog, recording
 from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
 from tests.support.lab.shop import HOST, SERVE, Requests, Shop, cgi, script, steady_requests, web, with_migration
-from tests.support.servers.versions import RELEASE_0_4, RELEASE_0_5, unpack, version_in
+from tests.support.servers.versions import RELEASE_0_4, RELEASE_0_5, RELEASE_0_6, unpack, version_in
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
 
-RELEASED_WORKERS = {"workers_of_0_4": RELEASE_0_4, "workers_of_0_5": RELEASE_0_5}
+RELEASED_WORKERS = {"workers_of_0_4": RELEASE_0_4, "workers_of_0_5": RELEASE_0_5, "workers_of_0_6": RELEASE_0_6}
 PORT = 8080
 STALL = 30
 """Seconds. This is longer than a single task waits for its node, and shorter than a migration or cron run waits."""

@@ -1,4 +1,4 @@
-"""A cluster of version 0.5.0 is upgraded while a release is in its watch, and a service has a quorum."""
+"""A cluster of a released version is upgraded while a release is in its watch, and a service has a quorum."""
 
 import json
 from pathlib import Path
@@ -12,7 +12,7 @@ from tests.e2e.stalls.engine_log import EngineLog, recording
 from tests.e2e.upgrades.installations import Command, upgrade
 from tests.support.lab.cluster import LONG_HEARTBEAT, new_hosts
 from tests.support.lab.shop import Shop, script, web
-from tests.support.servers.versions import RELEASE_0_5, unpack
+from tests.support.servers.versions import RELEASE_0_5, RELEASE_0_6, Release, unpack
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
@@ -49,8 +49,9 @@ def stopped_versions(log: EngineLog) -> list[tuple[str, int]]:
     return [(container.service, container.version) for container in containers if container.stopped or container.ended]
 
 
-def test_release_of_0_5_succeeds_after_the_upgrade_and_no_task_restarts(tmp_path: Path) -> None:
-    source = unpack(RELEASE_0_5, tmp_path / "released")
+@pytest.mark.parametrize("version", [RELEASE_0_5, RELEASE_0_6], ids=str)
+def test_release_succeeds_after_the_upgrade_and_no_task_restarts(tmp_path: Path, version: Release) -> None:
+    source = unpack(version, tmp_path / "released")
     with new_hosts(managers=1, workers=2) as cluster, recording(cluster, tmp_path) as log:
         for host in cluster.hosts:
             cluster.start_daemon_from(source, host.name)

@@ -20,10 +20,11 @@ from tests.e2e.upgrades.blog_team import (
 )
 from tests.e2e.upgrades.installations import Command, upgrade
 from tests.e2e.upgrades.shop_stack import ShopStack
+from tests.e2e.upgrades.stopped_stack import StoppedStack
 from tests.support.lab.cluster import LONG_HEARTBEAT, Cluster, new_hosts
 from tests.support.lab.shop import steady_requests
 from tests.support.servers.receivers import Receiver, web_hook
-from tests.support.servers.versions import RELEASE_0_3, RELEASE_0_4, RELEASE_0_5, Release, unpack
+from tests.support.servers.versions import RELEASE_0_3, RELEASE_0_4, RELEASE_0_5, RELEASE_0_6, Release, unpack
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
@@ -32,6 +33,7 @@ ANAS_SETTINGS = {"XDG_CONFIG_HOME": "/srv/host/ana"}
 TEST_MESSAGE = "Test of pyswarm"
 PROBLEM = "Problem: service stuck"
 ALL_CLEAR = "Resolved: service stuck"
+OLDER_RELEASES = [pytest.param(release, marks=pytest.mark.nightly) for release in (RELEASE_0_4, RELEASE_0_5)]
 
 
 @contextmanager
@@ -55,7 +57,7 @@ def check_test_message(admin: Command, receiver: Receiver) -> None:
     assert receiver.titles.count(TEST_MESSAGE) == before + 1
 
 
-@pytest.mark.parametrize("release", [pytest.param(RELEASE_0_4, marks=pytest.mark.nightly), RELEASE_0_5], ids=str)
+@pytest.mark.parametrize("release", [*OLDER_RELEASES, RELEASE_0_6], ids=str)
 def test_state_and_backup_work_after_the_upgrade(tmp_path: Path, release: Release) -> None:
     source = unpack(release, tmp_path / "released")
     with released_cluster(source, *KEEP_RELEASES) as cluster, web_hook(GATEWAY) as receiver:
@@ -75,6 +77,9 @@ def test_state_and_backup_work_after_the_upgrade(tmp_path: Path, release: Releas
         old_ana.run("login", stdin=invitation)
         deploy_two_releases(old_ana)
         shop = ShopStack(cluster, old_admin, tmp_path / "shop")
+        stopped = StoppedStack(cluster, tmp_path / "till.yml") if release.level >= RELEASE_0_6.level else None
+        if stopped:
+            stopped.create(old_admin)
         old_admin.run("update", "--backup", "nas every=1d")
         old_admin.run("backup")
         team = stored_team(cluster, "m1")
@@ -92,6 +97,8 @@ def test_state_and_backup_work_after_the_upgrade(tmp_path: Path, release: Releas
             check_rollback(old_ana, 1)
             check_limits(old_ana)
             check_test_message(old_admin, receiver)
+            if stopped:
+                stopped.check_is_stopped(old_admin)
 
             upgrade(cluster, "w1")
             shop.check_runs_unchanged()
@@ -102,6 +109,8 @@ def test_state_and_backup_work_after_the_upgrade(tmp_path: Path, release: Releas
         check_rollback(new_ana, 2)
         check_limits(new_ana)
         shop.check_same_file_restarts_no_task(new_admin)
+        if stopped:
+            stopped.check_starts_and_deploys(new_admin)
         wait_for("the problem is reported", lambda: PROBLEM in receiver.titles)
 
         # The cluster is lost. Its target gets the earlier content, so that no backup of the new version is read.
@@ -114,10 +123,12 @@ def test_state_and_backup_work_after_the_upgrade(tmp_path: Path, release: Releas
         shop.check_files("w2")
         assert stored_team(cluster, "w2") == team
         check_test_message(Command(spare), receiver)
+        if stopped:
+            stopped.check_starts_and_deploys(Command(spare))
 
 
 @pytest.mark.nightly
-@pytest.mark.parametrize("release", [RELEASE_0_4, RELEASE_0_5], ids=str)
+@pytest.mark.parametrize("release", [RELEASE_0_4, RELEASE_0_5, RELEASE_0_6], ids=str)
 def test_state_works_while_the_managers_have_different_versions(tmp_path: Path, release: Release) -> None:
     source = unpack(release, tmp_path / "released")
     with released_cluster(source, *KEEP_RELEASES, managers=3, workers=1) as cluster, web_hook(GATEWAY) as receiver:

@@ -20,6 +20,7 @@ from tests.support.servers.versions import (
     RELEASE_0_3,
     RELEASE_0_4,
     RELEASE_0_5,
+    RELEASE_0_6,
     Release,
     unpack,
 )
@@ -29,9 +30,16 @@ pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
 PORT = 8080
 REQUESTS = int(os.environ.get("ROLLING_REQUESTS", "1000"))
 """The smallest number of requests during the update."""
-OLDER = {"m1": RELEASE_0_1, "m2": RELEASE_0_2, "m3": RELEASE_0_3, "w1": RELEASE_0_1, "w2": RELEASE_0_4}
+OLDER = {
+    "m1": RELEASE_0_1,
+    "m2": RELEASE_0_2,
+    "m3": RELEASE_0_3,
+    "w1": RELEASE_0_1,
+    "w2": RELEASE_0_4,
+    "w3": RELEASE_0_5,
+}
 """One cluster has all older versions, because each update takes a minute."""
-NEWEST = dict.fromkeys(("m1", "m2", "m3", "w1"), RELEASE_0_5)
+NEWEST = dict.fromkeys(("m1", "m2", "m3", "w1"), RELEASE_0_6)
 
 
 @pytest.fixture
@@ -126,11 +134,11 @@ class Requests:
 
 
 def _update(cluster: Cluster, host: Host, release: Release) -> None:
-    """Restart the daemon with this version, and wait for its relay. That of 0.5.0 has the same version, and stays."""
+    """Restart the daemon with this version, and wait for its relay. Those since 0.5.0 have its version, and stay."""
     old_relay = _relays(host)
     cluster.stop_daemon(host.name)
     cluster.start_daemons(host.name)
-    if release == RELEASE_0_5:
+    if release.level >= RELEASE_0_5.level:
         assert _relays(host) == old_relay
     else:
         wait_for(f"the relay of {host.name} is replaced", lambda: _relays(host) - old_relay)

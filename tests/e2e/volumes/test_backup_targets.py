@@ -15,7 +15,7 @@ from core.settings.volumes import BACKUP, BACKUP_MODE
 from tests.e2e.volumes.backup_node import BackupNode, backup_node_on
 from tests.support.servers.engine import engine
 from tests.support.servers.repositories import CREDENTIALS, new_repository
-from tests.support.servers.versions import PROJECT, RELEASE_0_3, RELEASE_0_4, RELEASE_0_5, unpack
+from tests.support.servers.versions import PROJECT, RELEASE_0_3, RELEASE_0_4, RELEASE_0_5, RELEASE_0_6, unpack
 from tests.support.waiting import eventually
 from worker.volumes.restic import Repository
 
@@ -40,7 +40,7 @@ def back_up_with(source: Path, folder: Path, repository: str, mode: str, volume_
     subprocess.run(command, input=CREDENTIALS, env=os.environ | {"PYTHONPATH": str(source)}, check=True)
 
 
-@pytest.mark.parametrize("release", [RELEASE_0_3, RELEASE_0_4, RELEASE_0_5], ids=str)
+@pytest.mark.parametrize("release", [RELEASE_0_3, RELEASE_0_4, RELEASE_0_5, RELEASE_0_6], ids=str)
 async def test_backups_of_earlier_versions_are_restored_and_expire(release, home, tmp_path):
     source = unpack(release, tmp_path / "source")
     own_id = home.job.volume_id

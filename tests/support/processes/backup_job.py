@@ -1,4 +1,4 @@
-"""Runs a job BACKUP with the code of version 0.3.0, 0.4.0 or 0.5.0, which must be in PYTHONPATH.
+"""Runs a job BACKUP with the code of a released version since 0.3.0, which must be in PYTHONPATH.
 
 Usage: python -P backup_job.py FOLDER REPOSITORY MODE VOLUME_ID < CREDENTIALS
 

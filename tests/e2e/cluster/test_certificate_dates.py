@@ -40,7 +40,7 @@ def start(cluster: Cluster, name: str, days: int = 0, source: Path = PROJECT) ->
         "FAKETIME_CACHE_DURATION": 1,
         "FAKETIME_DONT_FAKE_MONOTONIC": 1,
         "NO_FAKE_STAT": 1,
-        "PYTHONPATH": source,
+        "PYTHONPATH": f"{source}:{PROJECT}/tests/support/lab/with_faketime",
     }
     launch = f"from pyswarm.daemon.launch import detached; detached({DEFAULT_SOCKET!r})"
     settings = (f"{key}={value}" for key, value in variables.items())

@@ -1,9 +1,9 @@
 """Certificates under wrong clocks, and after a long time without power.
 
-libfaketime steps the clock of a whole daemon, also for its TLS libraries and its relay, as on a real server.
+A daemon's clock steps together with that of its TLS libraries, as on a real server.
 """
 
-import sys
+import subprocess
 import time
 from pathlib import Path
 
@@ -11,44 +11,28 @@ import pytest
 
 from core.clock import SECOND
 from identity.root import issued_at
-from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.daemon.node.state import DEFAULT_STATE_DIR, NODE_FILE
+from tests.support.lab.clocks import CLOCK_FILE, set_clock, start_with_clock
 from tests.support.lab.cluster import LONG_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.volumes import volumes
 from tests.support.saved_credentials import load_credentials
 from tests.support.servers.versions import PROJECT, RELEASE_0_6, unpack
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.programs("faketime"), pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.programs("gcc"), pytest.mark.timeout(900)]
 DAY = 24 * 3600 * SECOND
-_CLOCK = "/run/clock"
 
 
-def set_clock(cluster: Cluster, name: str, days: int) -> None:
-    clock = cluster.host(name).path(_CLOCK)
-    new = clock.with_name("clock.new")
-    new.write_text(f"{days:+}d\n")
-    new.replace(clock)
+@pytest.fixture(scope="module")
+def preload(tmp_path_factory: pytest.TempPathFactory) -> str:
+    """Return the variable that gives a daemon's TLS the daemon's clock."""
+    source = PROJECT / "tests/support/processes/shifted_time.c"
+    library = tmp_path_factory.mktemp("clock") / "shifted_time.so"
+    subprocess.run(["gcc", "-shared", "-fPIC", f'-DCLOCK_FILE="{CLOCK_FILE}"', "-o", library, source], check=True)
+    return f"LD_PRELOAD={library}"
 
 
-def start(cluster: Cluster, name: str, days: int = 0, source: Path = PROJECT) -> None:
-    """Start the host's daemon with a clock that is `days` ahead."""
-    set_clock(cluster, name, days)
-    variables = {
-        "LD_PRELOAD": next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")),
-        "FAKETIME_TIMESTAMP_FILE": _CLOCK,
-        "FAKETIME_CACHE_DURATION": 1,
-        "FAKETIME_DONT_FAKE_MONOTONIC": 1,
-        "NO_FAKE_STAT": 1,
-        "PYTHONPATH": f"{source}:{PROJECT}/tests/support/lab/with_faketime",
-    }
-    launch = f"from pyswarm.daemon.launch import detached; detached({DEFAULT_SOCKET!r})"
-    settings = (f"{key}={value}" for key, value in variables.items())
-    cluster.host(name).run("env", *settings, sys.executable, "-P", "-c", launch)
-    wait_for(f"the daemon of {name} answers", cluster.api(name).is_up)
-
-
-def power_off_for(cluster: Cluster, days: int) -> None:
+def power_off_for(cluster: Cluster, days: int, preload: str) -> None:
     node_file = f"{DEFAULT_STATE_DIR}/{NODE_FILE}"
     for host in cluster.hosts:
         host.run("mv", node_file, f"{node_file}.hidden")  # or the boot would start a daemon with the machine's clock
@@ -57,7 +41,7 @@ def power_off_for(cluster: Cluster, days: int) -> None:
         host.boot()
         host.wait_for_engine()
         host.run("mv", f"{node_file}.hidden", node_file)
-        start(cluster, host.name, days)
+        start_with_clock(cluster, host.name, days * DAY, preload)
 
 
 def wait_for_early_certificate(cluster: Cluster, name: str) -> None:
@@ -80,17 +64,17 @@ def wait_for_sessions(cluster: Cluster, *names: str) -> None:
 
 
 @pytest.mark.parametrize("version", ["current", "0.6.0"])
-def test_cluster_is_ready_after_the_only_managers_clock_was_ahead(tmp_path: Path, version: str) -> None:
+def test_cluster_is_ready_after_the_only_managers_clock_was_ahead(tmp_path: Path, preload: str, version: str) -> None:
     """The worker's clock is wrong too if it has 0.6.0, so that both nodes store certificates that are not valid yet."""
     source = PROJECT if version == "current" else unpack(RELEASE_0_6, tmp_path / "released")
     wrong = ["m1"] if version == "current" else ["m1", "w1"]
     with new_hosts(managers=1, workers=1) as cluster:
         for name in ("m1", "w1"):
-            start(cluster, name, source=source)
+            start_with_clock(cluster, name, 0, preload, f"PYTHONPATH={source}")
         cluster.form(*LONG_HEARTBEAT)
         cluster.serve("web", 2, 8080)
         for name in wrong:
-            set_clock(cluster, name, 80)
+            set_clock(cluster, name, 80 * DAY)
         for name in wrong:
             wait_for_early_certificate(cluster, name)
         for name in wrong:
@@ -98,26 +82,26 @@ def test_cluster_is_ready_after_the_only_managers_clock_was_ahead(tmp_path: Path
 
         for name in ("m1", "w1"):
             cluster.stop_daemon(name)
-            start(cluster, name)
+            start_with_clock(cluster, name, 0, preload)
         wait_for_sessions(cluster, "m1", "w1")
         cluster.wait_ready(2)
         cluster.check_runs_tasks("w1")
 
 
-def test_nodes_connect_while_their_clocks_are_years_behind_and_after_they_were_years_ahead() -> None:
+def test_cluster_that_was_formed_with_clocks_ten_years_off_works_once_they_are_right(preload: str) -> None:
     with new_hosts(managers=1, workers=1) as cluster:
-        start(cluster, "m1", 3650)
-        start(cluster, "w1", -3650)
+        start_with_clock(cluster, "m1", 3650 * DAY, preload)
+        start_with_clock(cluster, "w1", -3650 * DAY, preload)
         cluster.form(*LONG_HEARTBEAT)
         for name in ("m1", "w1"):
             cluster.stop_daemon(name)
-            start(cluster, name)
+            start_with_clock(cluster, name, 0, preload)
         wait_for_sessions(cluster, "m1", "w1")
         cluster.check_runs_tasks("w1")
 
 
 @pytest.mark.parametrize(("managers", "is_locked"), [(1, False), (3, True)], ids=["one manager", "three with autolock"])
-def test_cluster_returns_after_a_year_without_power(managers: int, is_locked: bool) -> None:
+def test_cluster_returns_after_a_year_without_power(preload: str, managers: int, is_locked: bool) -> None:
     with new_hosts(managers, workers=1) as cluster:
         names = [host.name for host in cluster.hosts]
         cluster.form(*LONG_HEARTBEAT, f"--autolock={str(is_locked).lower()}")
@@ -135,7 +119,7 @@ def test_cluster_returns_after_a_year_without_power(managers: int, is_locked: bo
 
         before = state()
         (task,) = cluster.running("db")
-        power_off_for(cluster, days=365)
+        power_off_for(cluster, 365, preload)
 
         for name in names[:-1] if is_locked else ():
             cluster.pyswarm(name, "unlock", input=unlock_key)

@@ -230,11 +230,13 @@ def _comparable(spec: ServiceSpec) -> ServiceSpec:
     container = replace(
         task.container,
         env=tuple(sorted(task.container.env, key=lambda variable: variable.partition("=")[0])),
+        mounts=tuple(sorted(task.container.mounts, key=lambda mount: mount.target)),
+        ulimits=tuple(sorted(task.container.ulimits, key=repr)),
         secrets=tuple(sorted(task.container.secrets, key=repr)),
         configs=tuple(sorted(task.container.configs, key=repr)),
     )
     task = replace(task, container=container, force_update=0, networks=tuple(sorted(task.networks, key=repr)))
-    return replace(spec, task=task, replicas=None)
+    return replace(spec, task=task, replicas=None, max_concurrent=spec.concurrency, total_completions=spec.completions)
 
 
 def has_mark(release: Release, service: Service | None, is_revert: bool = False) -> bool:

@@ -100,6 +100,24 @@ async def test_plan_takes_the_flags_of_deploy_and_shows_a_new_digest(
     assert f'-> "busybox:latest@sha256:{"2" * 64}"' in shown.stdout
 
 
+async def test_deployment_of_only_a_new_login_names_it_and_reports_the_paused_update(
+    cluster: MemoryCluster, socket_path: Path, tmp_path: Path
+) -> None:
+    file, pyswarm = tmp_path / "shop.yml", PyswarmCli(socket_path)
+    file.write_text("services: {web: {image: r.example/web}}")
+    auths = {"r.example": {"auth": base64.b64encode(b"ann:new").decode()}}
+    (tmp_path / "config.json").write_text(json.dumps({"auths": auths}))
+    deploy = ("stack", "deploy", "--resolve-image=never", "-c", str(file), "shop")
+    await pyswarm("update", "--release-policy", "safe")
+    await pyswarm(*deploy, "--detach")
+    paused = UpdateStatus(UpdateState.PAUSED, message="update paused")
+    await cluster.write(lambda tx: tx.change(tx.service_by_name("shop_web"), update_status=paused))
+    result = await pyswarm.run(*deploy, "--with-registry-auth", environment={"DOCKER_CONFIG": str(tmp_path)})
+    assert "Updating registry login shop_web\nNo service changes." in result.stdout
+    assert (result.exit, "update paused" in result.stderr) == (1, True)
+    assert cluster.store.service_by_name("shop_web").update_status == paused
+
+
 async def test_repeated_deployment_sends_only_services_that_it_affects(
     cluster: MemoryCluster, socket_path: Path, tmp_path: Path
 ) -> None:

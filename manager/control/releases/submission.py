@@ -165,8 +165,10 @@ def _store_release(
 ) -> ReleaseResult:
     stack = request.stack
     active = active_release(tx, stack)
-    if active is not None and is_past_watch(active):
-        finish_early(tx, active, ids, now)
+    mark = tx.mark
+    ending = active if active is not None and is_past_watch(active) else None
+    if ending is not None:
+        finish_early(tx, ending, ids, now)
         active = None
     expiry = expiry_of(tx, stack)
     if active is None and not services_of(tx, stack):
@@ -178,10 +180,14 @@ def _store_release(
     expiry = next_expiry(tx, request, expiry, unpacked(release.specs).wanted.values(), now)
     skipped = tuple(member.name for member in release.services if member.action == Action.SKIP)
     logins = store_logins(tx, release)
+    has_only_logins = bool(logins) and only_repeats(tx, release)
+    if ending is not None and has_only_logins and not objects and _has_same_specs(release, ending):
+        tx.rollback(mark)  # a new login must not end the release early
+        active, logins = ending, store_logins(tx, release)
     if active is not None and active.state != State.REVERTING and _has_same_specs(release, active):
         set_expiry(tx, stack, expiry)
         return ReleaseResult(Outcome.JOINED, active, objects + logins, skipped)
-    if active is None and (not changed_services(release) or (logins and only_repeats(tx, release))):
+    if active is None and (not changed_services(release) or has_only_logins):
         set_expiry(tx, stack, expiry)
         note_unchanged(tx, request, release.options.may_stop_first)
         return ReleaseResult(Outcome.UNCHANGED, None, objects + logins, skipped)

@@ -11,6 +11,7 @@ from core.settings.releases import Outcome, Revert, State
 from manager.dispatcher.assignments import NodeAssignments
 from manager.orchestrator.update_status import state_of
 from manager.queries.logins import login_of, with_login
+from manager.queries.releases import is_past_watch
 from tests.support.memory.releases import migration, release_of, request_for, server, submit
 from tests.support.memory.small_cluster import spec
 from tests.unit.manager.control.releases.shop import Shop
@@ -145,6 +146,18 @@ def test_deployment_that_joins_a_release_stores_its_login() -> None:
     assert (result.outcome, [item.name for item in result.objects]) == (Outcome.JOINED, ["web"])
     shop.finish(2)
     assert (release_of(shop, 2).state, set(sent_logins(shop).values())) == (State.SUCCEEDED, {"new"})
+
+
+def test_deployment_of_a_new_login_does_not_end_a_release_early() -> None:
+    shop = Shop()
+    shop.deploy(server("web", "web:1"), server("cache", "cache:1"))
+    shop.keeps_running.update(task.id for task in shop.live(shop.named("web").id))
+    shop.send(server("web", "web:2"), prune=True)
+    while not is_past_watch(release_of(shop, 2)):
+        shop.run(1)
+    result = submit(shop, request_for(with_login(server("web", "web:2"), "new"), prune=True))
+    assert (result.outcome, release_of(shop, 2).state) == (Outcome.JOINED, State.RUNNING)
+    assert (shop.images()["cache"], login_of(shop.named("web").spec)) == ("cache:1", "new")
 
 
 @pytest.mark.parametrize("mode", ServiceMode)

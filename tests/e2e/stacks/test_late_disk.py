@@ -14,8 +14,9 @@ from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
 
-SCRIPT = "echo $NAME >> /data/starts; exec sleep 1d"
-SERVICES = {"bind", "volume", "unlabelled"}
+SCRIPT = "echo started >> /data/starts; exec sleep 1d"
+SERVICES = ("bind", "volume", "unlabelled")
+"""Each has a disk of its own."""
 
 
 @pytest.fixture(scope="module")
@@ -27,54 +28,56 @@ def cluster() -> Iterator[Cluster]:
 
 @pytest.mark.parametrize("node", ["w1", "w2"])
 def test_tasks_wait_until_the_disk_is_mounted_or_given_up(cluster: Cluster, tmp_path: Path, node: str) -> None:
-    def starts(folder: str) -> list[str]:
-        return [name for file in host.path(folder).rglob("starts") for name in file.read_text().split()]
+    def starts(parent: str) -> list[int]:
+        files = (host.path(f"{parent}/{name}/starts") for name in SERVICES)
+        return [len(file.read_text().split()) if file.exists() else 0 for file in files]
 
-    def report(*command: str) -> str:
-        return " ".join(cluster.host("m1").run("pyswarm", *command, check=False).stdout.decode().split())
+    def mount_disks() -> None:
+        for name in SERVICES:
+            host.run("mount", "--bind", f"{disks}/{name}", f"{points}/{name}")
 
-    def reboot_and_wait_for_advice() -> str:
+    def named_records(command: str) -> dict[str, str]:
+        output = cluster.host("m1").run("pyswarm", command, check=False).stdout.decode()
+        advice = rf"waits for the disk at {points}/(\w+): mount it. If its data has moved, delete (\S+) there"
+        return dict(re.findall(advice, " ".join(output.split())))
+
+    def reboot_without_disks() -> None:
         host.poweroff()
         host.poweron()
-        for name in SERVICES:
-            wait_for(
-                f"the advice for {name}", lambda name=name: advice in report("service", "explain", f"shop_{name}"), 120
-            )
-        wait_for("status names the disk", lambda: advice in report("status"), 120)
-        print(report("status"), report("explain"), sep="\n")
-        return report("explain")
+        wait_for("status names all disks", lambda: len(named_records("status")) == 3, 180)
 
     host, shop = cluster.host(node), Shop(cluster, tmp_path)
-    disk, point = f"{OWN_FOLDER}/disk", f"{OWN_FOLDER}/{node}"
-    advice = f"waits for the disk at {point}:"
-    host.run("sh", "-c", f"mkdir -p {disk}/own {point}/own; echo 1 > {point}/NOT_MOUNTED; mount --bind {disk} {point}")
+    disks, points = f"{OWN_FOLDER}/disks", f"{OWN_FOLDER}/{node}"
+    for name in SERVICES:
+        host.path(f"{disks}/{name}").mkdir(parents=True)
+        host.path(f"{points}/{name}").mkdir(parents=True)
+        host.path(f"{points}/{name}/NOT_MOUNTED").write_text("stray")
+    mount_disks()
+
     constraint = f"node.hostname=={node}"
     settings = {"placement": {"constraints": [constraint]}, "update_config": {"monitor": "1s"}}
-    services = {
-        name: script(SCRIPT, environment={"NAME": name}, volumes=[f"{source}:/data"], deploy=settings)
-        for name, source in (("bind", point), ("volume", node))
-    }
-    shop.deploy(services, volumes={node: {"driver_opts": {"type": "none", "o": "bind", "device": point}}})
-    flags = ("--no-resolve-image", "--stop-grace-period=0s", "--env=NAME=unlabelled", f"--constraint={constraint}")
-    mount = f"--mount=type=bind,source={point}/own,target=/data"
-    cluster.pyswarm(
-        "m1", "service", "create", "-d", "--name=shop_unlabelled", *flags, mount, "busybox", "sh", "-c", SCRIPT
-    )
-    wait_for("the first starts", lambda: len(starts(disk)) == 3)
+    sources = {"bind": f"{points}/bind", "volume": node}
+    services = {name: script(SCRIPT, volumes=[f"{source}:/data"], deploy=settings) for name, source in sources.items()}
+    shop.deploy(services, volumes={node: {"driver_opts": {"type": "none", "o": "bind", "device": f"{points}/volume"}}})
+    flags = ("--detach", "--no-resolve-image", "--name=shop_unlabelled", f"--constraint={constraint}")
+    mount = f"--mount=type=bind,source={points}/unlabelled,target=/data"
+    cluster.pyswarm("m1", "service", "create", *flags, mount, "busybox", "sh", "-c", SCRIPT)
+    wait_for("the first starts", lambda: starts(disks) == [1, 1, 1])
 
     # As after an upgrade, the daemon finds running tasks and no records.
     records = host.path("/var/lib/pyswarm/mount-points")
     cluster.stop_daemon(node)
     shutil.rmtree(records)
     cluster.start_daemons(node)
-    wait_for("the record", lambda: list(records.glob("*")))
+    wait_for("the records", lambda: len(list(records.glob("*"))) == 3)
 
-    reboot_and_wait_for_advice()
-    assert starts(point) == []
-    host.run("mount", "--bind", disk, point)
-    wait_for("the second starts", lambda: sorted(starts(disk)) == sorted([*SERVICES] * 2))
+    reboot_without_disks()
+    assert starts(points) == [0, 0, 0]
+    mount_disks()
+    wait_for("the second starts", lambda: starts(disks) == [2, 2, 2])
 
-    record = re.findall(r"If its data has moved, delete (\S+) there", reboot_and_wait_for_advice())[0]
-    host.run("sh", "-c", f"cp -r {disk}/* {point}; rm {record}")
-    wait_for("the third starts", lambda: sorted(starts(point)) == sorted([*SERVICES] * 3))
+    reboot_without_disks()
+    host.run("sh", "-c", f"cp -r {disks}/* {points}")
+    host.run("rm", *named_records("explain").values())
+    wait_for("the third starts", lambda: starts(points) == [3, 3, 3])
     cluster.pyswarm("m1", "service", "rm", *(f"shop_{name}" for name in SERVICES))

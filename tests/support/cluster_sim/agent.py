@@ -47,6 +47,7 @@ class SimAgent:
     def __init__(self, world: "World", node_id: str, description: NodeDescription) -> None:
         self.id = node_id
         self.description = description
+        self.address = "192.0.2.1"
         self.connected = False
         self.silent_since = 0
         self.held: dict[str, HeldTask] = {}
@@ -208,6 +209,13 @@ class SimAgent:
 
     # The machine and its engine
 
+    def system_time(self) -> int:
+        return self._world.now
+
+    def daemon_time(self) -> int:
+        """Return the time that the agent writes into a task's status."""
+        return self._world.now
+
     @property
     def engine_outage(self) -> int:
         """The time until the engine works again (ns)."""
@@ -254,7 +262,7 @@ class SimAgent:
         if reason or held.step is None or held.step.call is not Call.WAIT:
             self._end(held, reason or "ended while it was starting")
         else:
-            self._set_status(held, succeeded(held.status, held.step, self._observed(0), self._world.now))
+            self._set_status(held, succeeded(held.status, held.step, self._observed(0), self.daemon_time()))
 
     def report_health(self, error: str) -> None:
         """Report the result of a health check for each running task, as for members of a quorum."""
@@ -348,7 +356,7 @@ class SimAgent:
         if reason:
             self._end(held, reason)
         else:
-            self._set_status(held, succeeded(held.status, step, self._observed(0), self._world.now))
+            self._set_status(held, succeeded(held.status, step, self._observed(0), self.daemon_time()))
 
     def _failure(self, held: HeldTask, step: Step) -> str:
         image = held.task.spec.container.image
@@ -364,7 +372,7 @@ class SimAgent:
         return ""
 
     def _end(self, held: HeldTask, reason: str) -> None:
-        self._set_status(held, failed(held.status, reason, self._observed(1), self._world.now))
+        self._set_status(held, failed(held.status, reason, self._observed(1), self.daemon_time()))
 
     def _set_status(self, held: HeldTask, status: TaskStatus) -> None:
         held.status, held.step = status, None

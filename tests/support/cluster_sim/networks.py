@@ -35,13 +35,13 @@ class _Timer:
 
 
 class SimClock:
-    """The simulated time for the product's code."""
+    """The leader's simulated time, for the product's code."""
 
     def __init__(self, world: "World") -> None:
         self._world = world
 
     def now(self) -> int:
-        return self._world.now
+        return self._world.cluster.now
 
     def call_later(self, seconds: float, act: Callable[[], None]) -> _Timer:
         timer = _Timer(act)

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from core.clock import MILLISECOND
 from core.model import (
+    BackupSnapshot,
     LocalState,
     LocalVolume,
     MountType,
@@ -152,11 +153,21 @@ class VolumeAgent:
             self.check_soon()
             return step is Step.INSTALL
         elif step is not Step.NONE:
-            self.disk.take(step, home, self.world.now)
+            self.disk.take(step, home, self.agent.system_time())
             self.world.volume_rules.check_markers(home.name)
         return False
 
     # Jobs
+
+    def store_backup(self, job: VolumeJob, at: int, rows: frozenset[int]) -> tuple[BackupSnapshot, ...]:
+        """Add a snapshot to the job's repository, and return all its snapshots."""
+        repository = self.repository_of(job)
+        number = max((int(snapshot.id, 16) + 1 for snapshot in repository), default=0)
+        repository[BackupSnapshot(f"{number:08x}", at, tag=job.tag, partners=job.partners)] = rows
+        return tuple(repository)
+
+    def repository_of(self, job: VolumeJob) -> dict[BackupSnapshot, frozenset[int]]:
+        return self.world.repositories.setdefault(volume_jobs.location(self.agent.id, job.repository), {})
 
     def _start(self, job: VolumeJob) -> None:
         def ready() -> None:

@@ -62,9 +62,9 @@ def _read(node: "VolumeAgent", job: VolumeJob) -> frozenset[int]:
 def _common_time(node: "VolumeAgent", job: VolumeJob) -> Generator[int, None, int]:
     """Wait for the jobs of the partners, and return the time of their copies."""
     if not job.partners:
-        return node.world.now
+        return node.agent.system_time()
     arrivals = node.world.volume_rules.arrivals.setdefault(job.run_id, {})
-    arrivals.setdefault(job.name, node.world.now)
+    arrivals.setdefault(job.name, node.agent.system_time())
     while len(arrivals) <= len(job.partners):
         yield SECOND // 4
     return max(arrivals.values())
@@ -141,9 +141,7 @@ def _back_up(node: "VolumeAgent", job: VolumeJob, ready: Ready) -> Run:
     at = yield from _common_time(node, job)
     rows = _read(node, job)
     yield from _work(node)
-    repository = node.world.repositories.setdefault(location(node.agent.id, job.repository), {})
-    repository[BackupSnapshot(f"{len(repository):08x}", at, tag=job.tag, partners=job.partners)] = rows
-    return VolumeJobStatus(data_at=at, snapshots=tuple(repository))
+    return VolumeJobStatus(data_at=at, snapshots=node.store_backup(job, at, rows))
 
 
 def location(node_id: str, url: str) -> str:
@@ -175,7 +173,7 @@ def _restore(node: "VolumeAgent", job: VolumeJob) -> Run:
         found = [rows for snapshot, rows in repository.items() if job.snapshot in (snapshot.id, LATEST)]
     if not found:
         raise VolumeError(f"{job.snapshot} not found")
-    node.disk.put(Copy(job.name, INCOMING, CopyKind.INCOMING, at=node.world.now), found[-1])
+    node.disk.put(Copy(job.name, INCOMING, CopyKind.INCOMING, at=node.agent.system_time()), found[-1])
     node.world.volume_rules.restored(job, found[-1])
     return VolumeJobStatus()
 

@@ -119,7 +119,7 @@ class VolumeRules:
             is_shared = volume is not None and any(map(is_live, claimants(self._store, volume)))
             may_run_away = is_shared and policy_of(self._store, volume.labels) is Policy.PREFER
             assert may_run_away, f"{task.id} was assigned without a claim on {name}"
-            warnings = problems.of_task(self._store, task, self._world.now)
+            warnings = problems.of_task(self._store, task, self._world.cluster.now)
             assert not volume.has_data or "runs away from its data" in str(list(warnings)), (
                 f"no warning about {task.id}"
             )

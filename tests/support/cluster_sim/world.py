@@ -41,13 +41,15 @@ def described(cpus: int) -> NodeDescription:
 
 
 class World:
+    CLUSTER = SmallCluster
+
     def __init__(
         self, rng: Random, nodes: int, history: int = 5, has_volumes: bool = False, agent: type[SimAgent] = SimAgent
     ) -> None:
         self._new_agent = agent
         self.rng = rng
         self.failures_ended = False
-        self.cluster = SmallCluster(history=history)
+        self.cluster = self.CLUSTER(history=history)
         self.agents: dict[str, SimAgent] = {}
         self.sessions: dict[str, SimAgent] = {}
         """The connected agents. The keys are node ids."""
@@ -71,6 +73,7 @@ class World:
 
     @property
     def now(self) -> int:
+        """The true time. `cluster.now` is the leader's."""
         return self.cluster.now
 
     def after(self, delay: int, act: Callable[[], None]) -> None:
@@ -107,7 +110,7 @@ class World:
         self.agents[made.id].connect()
 
     def register(self, agent: SimAgent) -> None:
-        self.cluster.write(lambda tx: register(tx, agent.id, agent.description, "192.0.2.1", "", self.now))
+        self.cluster.write(lambda tx: register(tx, agent.id, agent.description, agent.address, "", self.cluster.now))
         self.sessions[agent.id] = agent
 
     def disconnect(self, agent: SimAgent) -> None:
@@ -165,7 +168,7 @@ class World:
             self._set_state(agent.id, NodeState.DOWN)
 
     def _set_state(self, node_id: str, state: NodeState) -> None:
-        self.cluster.write(lambda tx: set_state(tx, node_id, state, "", lambda _: True, self.now))
+        self.cluster.write(lambda tx: set_state(tx, node_id, state, "", lambda _: True, self.cluster.now))
 
     def _store_changed(self, commit: Commit) -> None:
         for event in commit.events:

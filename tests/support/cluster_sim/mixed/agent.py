@@ -33,6 +33,10 @@ class MixedAgent(SimAgent):
         self._containers = world.containers
         self._unreported: set[str] = set()
 
+    @property
+    def is_away(self) -> bool:
+        return not self.connected
+
     def exit(self, task_id: str, reason: str) -> None:
         self._containers.end(task_id, End.KILLED)
         super().exit(task_id, reason)
@@ -80,7 +84,7 @@ class MixedAgent(SimAgent):
         if readiness is None or not _waits_for_port(held.task):
             return 0
         if readiness.state is not ReadyState.READY:
-            held.status = checked(held.status, readiness, self._world.now)
+            held.status = checked(held.status, readiness, self.daemon_time())
             self._report(held.task.id)
             return None
         if held.task.service_name == DATABASE and image_of(held.task.spec) == Image.SLOW:

@@ -13,6 +13,7 @@ from tests.support.cluster_sim.mixed.world import MixedWorld
 
 class Announcements:
     def __init__(self, world: MixedWorld) -> None:
+        self._world = world
         self._view = world.view
         self._warnings: dict[str, list[tuple[HazardCode, str]]] = {}
         """The warnings about the changes of each node, until these are undone."""
@@ -73,7 +74,7 @@ class Announcements:
             service = self._view.service(member.service_id)
             last = self._view.get(Release, service.release.id)
             first = last.previous + 1 if service.release.is_revert else last.number
-            releases = [item for item in self._view.all(Release) if first <= item.number <= last.number]
+            releases = [item for item in self._world.releases() if first <= item.number <= last.number]
             if not is_current(member, service) and any(self._plans_outage(item, task) for item in releases):
                 return True
         return False

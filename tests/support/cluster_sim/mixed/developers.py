@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from core.model import Release, ServiceSpec
+from core.model import ServiceSpec
 from core.settings.releases import State
 from manager.control.releases.steps import cancel_release
 from tests.support.cluster_sim.mixed.memory import Memory
@@ -67,7 +67,7 @@ class Developers:
 
     def _has_second_version(self) -> bool:
         """Until then, a rollback without a number may undo the first deployment, and so remove the stack."""
-        releases = (item for item in self._world.view.all(Release) if not item.options.is_restart)
+        releases = (item for item in self._world.releases() if not item.options.is_restart)
         return sum(release.state == State.SUCCEEDED for release in releases) > 1
 
     def _pick_server(self) -> str:

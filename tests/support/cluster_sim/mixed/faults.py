@@ -1,6 +1,6 @@
 """Stalls, power cuts, killed containers and lost leaders, and the record of them for the rules."""
 
-from typing import NamedTuple
+from dataclasses import dataclass
 
 from core.clock import SECOND
 from core.model import Task
@@ -19,18 +19,27 @@ HARMLESS = ("stall", "change_leader")
 HARMFUL = ("stall_for_long", "power_off", "kill_container", "break_engine")
 
 
-class _Fault(NamedTuple):
+@dataclass
+class Fault:
     node_id: str
     begin: int
     end: int
     is_harmful: bool
+    cuts_off: bool = True
+    """Whether the node is silent, or lacks its engine."""
+    delay: int = 0
+    """For how long (ns) after the end no leader could learn of it."""
+
+    @property
+    def known_at(self) -> int:
+        return self.end + self.delay + _NOTICE
 
 
 class Faults:
     def __init__(self, world: MixedWorld) -> None:
         self._world = world
         self._rng = world.choices
-        self._faults: list[_Fault] = []
+        self._faults: list[Fault] = []
 
     # Actions
 
@@ -42,13 +51,11 @@ class Faults:
 
     def power_off(self) -> None:
         seconds = self._rng.choice([5, 15, 40, 400])
-        if agent := self._begin("loses power", seconds):
-            self._world.cut(agent, seconds)
-            agent.die(seconds)
+        self._power_off(self._pick_node(), seconds)
 
     def break_engine(self) -> None:
         seconds = self._rng.randrange(1, 30)
-        if agent := self._begin("loses its engine", seconds):
+        if agent := self._begin(self._pick_node(), "loses its engine", seconds):
             agent.break_engine(seconds, containers_die=self._rng.random() < 0.5)
 
     def kill_container(self) -> None:
@@ -56,7 +63,7 @@ class Faults:
         if tasks := list(world.containers.running.values()):
             task = self._rng.choice(tasks)
             world.story.tell(f"fault: {label_of(task)} is killed")
-            self._faults.append(_Fault(task.node_id, world.now, world.now, is_harmful=True))
+            self._faults.append(Fault(task.node_id, world.now, world.now, is_harmful=True))
             world.agents[task.node_id].exit(task.id, "task: non-zero exit (137)")
 
     def change_leader(self) -> None:
@@ -64,17 +71,24 @@ class Faults:
         self._world.change_leader()
 
     def _stall(self, seconds: int) -> None:
-        if agent := self._begin("stalls", seconds, is_harmful=seconds >= GRACE_PERIOD):
+        if agent := self._begin(self._pick_node(), "stalls", seconds, is_harmful=seconds >= GRACE_PERIOD):
             self._world.cut(agent, seconds)
 
-    def _begin(self, event: str, seconds: int, is_harmful: bool = True) -> MixedAgent | None:
-        """Record a fault of a random node, and return its agent. Return None if that node already has a fault."""
+    def _power_off(self, agent: MixedAgent, seconds: int) -> None:
+        if self._begin(agent, "loses power", seconds):
+            self._world.cut(agent, seconds)
+            agent.die(seconds)
+
+    def _pick_node(self) -> MixedAgent:
+        return self._rng.choice(list(self._world.agents.values()))
+
+    def _begin(self, agent: MixedAgent, event: str, seconds: int, is_harmful: bool = True) -> MixedAgent | None:
+        """Record a fault of the node, and return its agent. Return None if that node already has a fault."""
         world = self._world
-        agent = self._rng.choice(list(world.agents.values()))
-        if not agent.connected or agent.engine_outage:
+        if agent.is_away or agent.engine_outage:
             return None
         world.story.tell(f"fault: {agent.id} {event} for {seconds} s")
-        self._faults.append(_Fault(agent.id, world.now, world.now + seconds * SECOND, is_harmful))
+        self._faults.append(Fault(agent.id, world.now, world.now + seconds * SECOND, is_harmful))
         return agent
 
     # Records
@@ -82,10 +96,10 @@ class Faults:
     @property
     def over_at(self) -> int:
         """The time at which all faults so far are over and known."""
-        return max((fault.end + _NOTICE for fault in self._faults), default=0)
+        return max((fault.known_at for fault in self._faults), default=0)
 
     def did_harm_since(self, time: int) -> bool:
-        return any(fault.is_harmful and fault.end + _NOTICE >= time for fault in self._faults)
+        return any(fault.is_harmful and fault.known_at >= time for fault in self._faults)
 
     def had_long_stall(self, task: Task) -> bool:
         """Return whether a grace period of the task's node has run out in the task's life."""
@@ -94,10 +108,10 @@ class Faults:
 
     def affect(self, node_id: str) -> bool:
         """Return whether the node has a fault now, or has just had one."""
-        return any(fault.node_id == node_id and fault.end + _NOTICE >= self._world.now for fault in self._faults)
+        return any(fault.node_id == node_id and fault.known_at >= self._world.now for fault in self._faults)
 
     def have_cut_off(self, task: Task, seconds: int = GRACE_PERIOD) -> bool:
         """Return whether the task's node has been away for this long, until now or until a moment ago."""
         now = self._world.now
-        recent = (fault for fault in self._faults if fault.node_id == task.node_id and fault.end + _NOTICE >= now)
-        return any(min(now, fault.end) - fault.begin >= seconds * SECOND for fault in recent)
+        recent = (fault for fault in self._faults if fault.node_id == task.node_id and fault.known_at >= now)
+        return any(fault.cuts_off and min(now, fault.end) - fault.begin >= seconds * SECOND for fault in recent)

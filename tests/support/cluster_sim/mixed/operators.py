@@ -10,7 +10,7 @@ from manager.control.nodes import update_node
 from manager.storage.volumes import commands
 from tests.support.cluster_sim.mixed.announcements import Announcements
 from tests.support.cluster_sim.mixed.specs import MIGRATION, SIDECAR, stops_first
-from tests.support.cluster_sim.mixed.world import USUAL_NODE, MixedWorld
+from tests.support.cluster_sim.mixed.world import MixedWorld
 
 OF_NODES = ("drain", "drain", "change_label", "change_role", "restore_nodes", "rebalance", "rebalance", "add_node")
 OF_VOLUMES = ("move_volume", "back_up") * 2
@@ -44,9 +44,10 @@ class Operators:
 
     def restore_nodes(self) -> None:
         for node in map(self._cluster.node, self._world.agents):
-            if node.spec != USUAL_NODE:
+            usual = self._world.usual_spec(node.id)
+            if node.spec != usual:
                 self._story.tell(f"user: undo the changes of {node.id}")
-                self._update(node, USUAL_NODE)
+                self._update(node, usual)
                 self._announcements.withdraw(node.id)
 
     def add_node(self) -> None:

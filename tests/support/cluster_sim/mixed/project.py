@@ -19,12 +19,14 @@ from tests.support.memory.releases import request_for
 Table = dict[str, Any]
 BACKUP_TARGET = "offsite"
 PUBLISHED_PORT = 8080
-_CONSTRAINTS = ("node.labels.disk==ssd", "node.role==worker")
 _MOST_AUTOSCALED = 3
 
 
 class Project:
     """The file always has `web`, which has the route. It has no mistakes."""
+
+    CONSTRAINTS = ("node.labels.disk==ssd", "node.role==worker")
+    GLOBAL_CHANCE = 0.07
 
     def __init__(self, rng: Random) -> None:
         self.services: dict[str, Table] = {}
@@ -43,7 +45,7 @@ class Project:
             (0.15, self._add_cron),
             (0.15, self._add_sidecar),
             (0.1, self._add_quorum),
-            (0.07, self._add_global),
+            (self.GLOBAL_CHANCE, self._add_global),
         ):
             if rng.random() < chance:
                 add()
@@ -129,7 +131,7 @@ class Project:
         if self._reserves and self._has(key, "reserves a CPU", 0.9):
             service["deploy"]["resources"] = {"reservations": {"cpus": "1"}}
             self.reserved_cpus += replicas
-        constraint = self._rng.choice(_CONSTRAINTS)
+        constraint = self._rng.choice(self.CONSTRAINTS)
         if self._has(key, constraint, 0.25):
             service["deploy"]["placement"] = {"constraints": [constraint]}
         return service

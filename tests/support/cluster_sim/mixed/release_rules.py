@@ -32,6 +32,7 @@ from tests.support.cluster_sim.mixed.specs import (
     DATABASE,
     MIGRATION,
     SIDECAR,
+    STACK,
     WEB,
     can_work,
     label_of,
@@ -173,7 +174,7 @@ class ReleaseRules:
         goes_back = release.state == State.REVERTING or (release.is_rollback and release.state == State.RUNNING)
         status = self._world.view.service(task.service_id).update_status or UpdateStatus()
         is_undone = status.state in (UpdateState.ROLLBACK_STARTED, UpdateState.ROLLBACK_COMPLETED)
-        if is_undone and status.started_at == self._world.now:
+        if is_undone and status.started_at == self._world.cluster.now:
             return True  # the failed switch of a superseded release is reverted
         if goes_back or version_of(task.spec) in self._restored:
             return True
@@ -198,7 +199,7 @@ def _with_new_state(commit: Commit) -> list[Release]:
     events = [
         event for event in commit.events if isinstance(event.object, Release) and event.kind is not EventKind.DELETE
     ]
-    releases = [item for _, item, old in events if old is None or old.state != item.state]
+    releases = [item for _, item, old in events if item.stack == STACK and (old is None or old.state != item.state)]
     return sorted(releases, key=lambda release: release.number)
 
 

@@ -4,7 +4,7 @@ from collections.abc import Collection
 from dataclasses import replace
 
 from core.model import Availability, Node, ServiceSpec, Task, TaskSpec, TaskState, TransferStep, Volume
-from tests.support.cluster_sim.mixed.specs import CPU, cpus_of, has_missing_path, place_of, stops_first
+from tests.support.cluster_sim.mixed.specs import CPU, cpus_of, has_missing_path, place_of, runs_on, stops_first
 from tests.support.cluster_sim.mixed.world import MixedWorld
 from tests.support.cluster_sim.volume_agent import names_of
 
@@ -17,14 +17,20 @@ def suits(node: Node, spec: TaskSpec) -> bool:
 
 
 def meets_placement(node: Node, spec: TaskSpec) -> bool:
-    options = spec.container.run_options
-    if options is not None and options.platform not in ("", "linux/amd64"):
+    if not runs_on(spec, node.description.platform.architecture):
         return False
     if spec.placement is None:
         return True
     facts = {f"node.labels.{key}=={value}" for key, value in node.spec.labels.items()}
     facts.add(f"node.role=={node.role.name.lower()}")
     return facts.issuperset(spec.placement.constraints)
+
+
+def wanted_tasks(world: MixedWorld, spec: ServiceSpec) -> int:
+    """Return the service's replicas. A global service has one on each node that its image suits."""
+    return spec.replicas or sum(
+        runs_on(spec.task, node.description.platform.architecture) for node in world.view.nodes()
+    )
 
 
 def nodes_for_successor(world: MixedWorld, task: Task, spec: TaskSpec) -> list[Node]:

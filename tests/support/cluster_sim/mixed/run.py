@@ -6,7 +6,6 @@ from random import Random
 
 from core.clock import SECOND
 from core.errors import FailedPrecondition, InvalidArgument, NotFound, ServiceRefused
-from core.model import Volume
 from core.settings.releases import State
 from manager.state.store import Commit
 from pyswarm.client.compose.document import StackError
@@ -41,23 +40,25 @@ class MixedSimulation:
     In another tenth, the nodes have little memory.
     """
 
+    PROJECT, WORLD, FAULTS = Project, MixedWorld, faults.Faults
+
     def __init__(self, seed: int) -> None:
         self._has_only_stalls = seed % 10 == 9
         self._has_long_stalls = seed % 20 == 19
         self._seed = seed
         self._rng = rng = Random(seed)
-        project = Project(rng)
+        project = self.PROJECT(rng)
         nodes = 4 if "store" in project.services else 3
         spare = max(_SPARE_CPUS) if self._has_only_stalls else rng.choice(_SPARE_CPUS)
-        self._world = world = MixedWorld(rng, nodes, project.reserved_cpus + spare)
+        self._world = world = self.WORLD(rng, nodes, project.reserved_cpus + spare)
         self._story = world.story
         self._story.tell(f"{nodes} nodes with {spare} spare CPUs; {'; '.join(project.features)}")
-        announcements = Announcements(world)
+        self._announcements = announcements = Announcements(world)
         self._addresses = Addresses(world)
         self._memory = Memory(world)
         self._developers = developers.Developers(world, project, self._memory)
         self._operators = operators.Operators(world, announcements)
-        self._faults = faults.Faults(world)
+        self._faults = self.FAULTS(world)
         self._serving = ServingRules(world, self._addresses, announcements, self._faults)
         self._releases = ReleaseRules(world, self._addresses, self._faults)
         self._writers = WriterRules(world, announcements, self._faults)
@@ -103,10 +104,14 @@ class MixedSimulation:
     def _choose_actions(self) -> list[Callable[[], None]]:
         """Return what may happen during this seed's releases. Many seeds have no faults, and some no operators."""
         actions = [getattr(self._faults, name) for name in self._rng.choice(_FAULTS)]
+        return actions + self._actions_of_users()
+
+    def _actions_of_users(self) -> list[Callable[[], None]]:
+        actions = []
         if self._rng.random() < 0.5:
             actions += [getattr(self._developers, name) for name in developers.OTHERS]
         if self._rng.random() < 0.75:
-            names = operators.OF_NODES + (operators.OF_VOLUMES if self._world.view.all(Volume) else ())
+            names = operators.OF_NODES + (operators.OF_VOLUMES if self._world.has_volumes() else ())
             actions += [getattr(self._operators, name) for name in names]
         return actions
 
@@ -123,7 +128,7 @@ class MixedSimulation:
             self._act(rng.choice(actions))
         self._world.run(rng.uniform(0, 20))
         if rng.random() < 0.5:
-            self._operators.restore_nodes()
+            self._restore_nodes()
         if rng.random() < 0.6:
             self._wait_for_release()
 
@@ -145,6 +150,9 @@ class MixedSimulation:
             if action == self._developers.deploy:
                 self._releases.check_refusal(self._developers.specs(), str(refusal))
         self._world.cluster.settle()
+
+    def _restore_nodes(self) -> None:
+        self._operators.restore_nodes()
 
     def _wait_for_watch(self) -> None:
         """Wait until visitors get other tasks, and a moment longer."""

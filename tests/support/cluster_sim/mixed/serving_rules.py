@@ -51,13 +51,11 @@ class ServingRules:
 
     def shortfall(self) -> tuple[str, str] | None:
         """Return the name and a description of a service that fits, but does not run exactly its replicas."""
-        specs = sorted(
-            (service.spec for service in self._world.view.services() if service.release), key=lambda spec: spec.name
-        )
+        specs = [service.spec for service in self._world.services()]
         if not all(map(can_work, specs)) or not room.fits_one_at_a_time(self._world, specs):
             return None
         for spec in (spec for spec in specs if spec.name not in (*JOBS, SIDECAR)):
-            wanted = spec.replicas or len(self._world.agents)
+            wanted = room.wanted_tasks(self._world, spec)
             serving = len(self._addresses.tasks_of(spec.name))
             running = len(self._world.containers.of_service(spec.name))
             if not wanted == serving == running:
@@ -114,7 +112,7 @@ class ServingRules:
         spec = self._world.view.service(task.service_id).spec
         if not stops_first(spec):
             return ""
-        replicas = spec.replicas or len(self._world.agents)
+        replicas = room.wanted_tasks(self._world, spec)
         if replicas == 1:
             return "" if spec.name in LISTENERS else "the restart of a worker"  # it has no clients
         gaps = {place for place in self._excused_gaps if place[0] == spec.name}

@@ -1,7 +1,9 @@
 """The names and images of the simulated stack, and facts about its specs."""
 
+from dataclasses import replace
 from enum import StrEnum
 
+from core.clock import SECOND
 from core.model import MountType, PublishMode, Service, ServiceSpec, Task, TaskSpec, UpdateOrder
 from core.settings.routes import valid_routes
 
@@ -16,6 +18,9 @@ PORT = 8000
 TAKEN_PORT = 22
 """Another program has this port on each node."""
 CPU = 10**9
+MINUTE, HOUR, DAY = 60 * SECOND, 3600 * SECOND, 24 * 3600 * SECOND
+AMD64, ARM64 = "x86_64", "aarch64"
+PLATFORMS = {AMD64: "linux/amd64", ARM64: "linux/arm64"}
 
 
 class Image(StrEnum):
@@ -65,10 +70,20 @@ def is_in_stack(task: Task) -> bool:
     return task.service_name.startswith(f"{STACK}_")
 
 
+def runs_on(spec: TaskSpec, machine: str) -> bool:
+    """Return whether the image suits a machine of this architecture."""
+    options = spec.container.run_options
+    return options is None or options.platform in ("", PLATFORMS[machine])
+
+
 def is_current(task: Task, service: Service) -> bool:
     ports = service.spec.endpoint.ports if service.spec.endpoint else ()
     has_ports = {port.published_port for port in ports} == {port.published_port for port in task.ports}
-    return has_ports and task.spec == service.spec.task
+    return has_ports and _without_login(task.spec) == _without_login(service.spec.task)
+
+
+def _without_login(spec: TaskSpec) -> TaskSpec:
+    return replace(spec, container=replace(spec.container, registry_auth=""))
 
 
 def stops_first(spec: ServiceSpec) -> bool:

@@ -24,6 +24,8 @@ class WriterRules:
         self._faults = faults
         self._runs: dict[str, _Run] = {}
         """The keys are the ids of tasks."""
+        self._last_release = ""
+        """The id of the release that has asked for the migration. Other changes of the service ask for no run."""
         self._spent: set[_Run] = set()
         """The runs that may not start again."""
         self._cancelled: set[str] = set()
@@ -35,7 +37,8 @@ class WriterRules:
         for kind, item, old in commit.events:
             if isinstance(item, Task) and kind is EventKind.CREATE and item.service_name in JOBS:
                 mark = self._world.view.service(item.service_id).release
-                self._runs[item.id] = item.service_name, item.scheduled_at or mark.id
+                self._last_release = mark.id if mark and item.service_name == MIGRATION else self._last_release
+                self._runs[item.id] = item.service_name, item.scheduled_at or self._last_release
             elif isinstance(old, Release) and item.cause != old.cause and item.cause.code == Cause.CANCELLED:
                 self._cancelled = {task_id for task_id, (name, _) in self._runs.items() if name == MIGRATION}
 

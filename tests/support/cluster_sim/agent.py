@@ -212,10 +212,6 @@ class SimAgent:
     def system_time(self) -> int:
         return self._world.now
 
-    def daemon_time(self) -> int:
-        """Return the time that the agent writes into a task's status."""
-        return self._world.now
-
     @property
     def engine_outage(self) -> int:
         """The time until the engine works again (ns)."""
@@ -262,7 +258,7 @@ class SimAgent:
         if reason or held.step is None or held.step.call is not Call.WAIT:
             self._end(held, reason or "ended while it was starting")
         else:
-            self._set_status(held, succeeded(held.status, held.step, self._observed(0), self.daemon_time()))
+            self._set_status(held, succeeded(held.status, held.step, self._observed(0), self.system_time()))
 
     def report_health(self, error: str) -> None:
         """Report the result of a health check for each running task, as for members of a quorum."""
@@ -356,7 +352,7 @@ class SimAgent:
         if reason:
             self._end(held, reason)
         else:
-            self._set_status(held, succeeded(held.status, step, self._observed(0), self.daemon_time()))
+            self._set_status(held, succeeded(held.status, step, self._observed(0), self.system_time()))
 
     def _failure(self, held: HeldTask, step: Step) -> str:
         image = held.task.spec.container.image
@@ -372,7 +368,7 @@ class SimAgent:
         return ""
 
     def _end(self, held: HeldTask, reason: str) -> None:
-        self._set_status(held, failed(held.status, reason, self._observed(1), self.daemon_time()))
+        self._set_status(held, failed(held.status, reason, self._observed(1), self.system_time()))
 
     def _set_status(self, held: HeldTask, status: TaskStatus) -> None:
         held.status, held.step = status, None

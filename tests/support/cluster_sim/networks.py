@@ -35,13 +35,13 @@ class _Timer:
 
 
 class SimClock:
-    """The leader's simulated time, for the product's code."""
+    """The leader's steady clock, for the product's code."""
 
     def __init__(self, world: "World") -> None:
         self._world = world
 
     def now(self) -> int:
-        return self._world.cluster.now
+        return self._world.steady_time()
 
     def call_later(self, seconds: float, act: Callable[[], None]) -> _Timer:
         timer = _Timer(act)

@@ -76,6 +76,10 @@ class World:
         """The true time. `cluster.now` is the leader's."""
         return self.cluster.now
 
+    def steady_time(self) -> int:
+        """Return the time of the leader's steady clock."""
+        return self.now
+
     def after(self, delay: int, act: Callable[[], None]) -> None:
         """Call `act` after `delay` (ns)."""
         heappush(self._events, (self.now + delay, next(self._serial), act))

@@ -84,7 +84,7 @@ class MixedAgent(SimAgent):
         if readiness is None or not _waits_for_port(held.task):
             return 0
         if readiness.state is not ReadyState.READY:
-            held.status = checked(held.status, readiness, self.daemon_time())
+            held.status = checked(held.status, readiness, self.system_time())
             self._report(held.task.id)
             return None
         if held.task.service_name == DATABASE and image_of(held.task.spec) == Image.SLOW:

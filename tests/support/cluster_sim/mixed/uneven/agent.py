@@ -1,10 +1,12 @@
 """A simulated node on a machine of its own."""
 
+from collections.abc import Collection
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from core.clock import MILLISECOND, SECOND, SteadyClock
-from core.model import NodeDescription, Platform, Task
+from core.model import NodeDescription, NodeReport, Platform, Task, TaskState, TaskStatus
+from core.model.network import PROBES
 from tests.support.cluster_sim.agent import HeldTask
 from tests.support.cluster_sim.mixed.agent import MixedAgent
 from tests.support.cluster_sim.mixed.specs import AMD64, ARM64, is_in_stack, runs_on
@@ -25,10 +27,13 @@ class UnevenAgent(MixedAgent):
     def __init__(self, world: "UnevenWorld", node_id: str, description: NodeDescription) -> None:
         number = len(world.agents)
         architecture = ARM64 if number and world.choices.random() < _ARM_CHANCE else AMD64
-        super().__init__(world, node_id, replace(description, platform=Platform(architecture, "linux")))
+        features = (*description.network_features, PROBES)
+        description = replace(description, platform=Platform(architecture, "linux"), network_features=features)
+        super().__init__(world, node_id, description)
         self.machine = Machine(number, world.ip_version, lambda: world.now)
         self.is_cut = False
         """Whether the daemon is stalled or not running."""
+        self._last_port_tasks: Collection[str] = ()
         self.networks_held = PlannedNetworks(world, self, self._find_pools)
         self.volumes = ExpiringVolumes(world, self)
         self.start_daemon()
@@ -40,14 +45,27 @@ class UnevenAgent(MixedAgent):
     def system_time(self) -> int:
         return self.machine.time_ns()
 
-    def daemon_time(self) -> int:
-        with self.machine.as_host():
-            return self._clock.now()
+    def cut(self) -> None:
+        if self.connected:
+            self._last_port_tasks = self.port_tasks()
+        super().cut()
+
+    def port_tasks(self) -> Collection[str]:
+        """Return the ids of the tasks behind the published port, as far as this node knows."""
+        return self._world.port_tasks if self.connected else self._last_port_tasks
+
+    def report(self, problems: tuple[NodeReport, ...]) -> None:
+        """Send changed problems to the leader, in a new session."""
+        if problems != self.description.reports:
+            self.description = replace(self.description, reports=problems)
+            if self.connected:
+                self.connect()
 
     def start_daemon(self) -> None:
         self.address = self.machine.address
         with self.machine.as_host():
-            self._clock = SteadyClock()
+            self.steady_clock = SteadyClock()
+        self.networks_held.probes.restart()
         self._world.certificates.start_renewals(self)
 
     def restart_daemon(self, seconds: int) -> None:
@@ -60,6 +78,12 @@ class UnevenAgent(MixedAgent):
         self.machine.is_on = False
         self._world.after(seconds * SECOND - MILLISECOND, self.machine.boot)
         self.restart_daemon(seconds)
+        self._world.resume_probes()
+
+    def _set_status(self, held: HeldTask, status: TaskStatus) -> None:
+        super()._set_status(held, status)
+        if status.state > TaskState.RUNNING:
+            self.networks_held.probes.resume()
 
     def _is_provided(self, held: HeldTask, step: Step) -> bool:
         """Like the product, prepare no task while one of its networks cannot be set up."""

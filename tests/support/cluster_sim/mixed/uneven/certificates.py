@@ -86,8 +86,8 @@ class Certificates:
         return credentials
 
     def _tell_renewal(self, agent: "UnevenAgent") -> None:
-        days = (self._credentials[agent.id].not_before - self._world.now) / DAY
-        self._world.story.tell(f"{agent.id} has a new certificate, which is valid from day {days:.1f}")
+        days = (self._credentials[agent.id].expires_at - self._world.now) // DAY
+        self._world.story.tell(f"{agent.id} has a new certificate, which expires in {days} days")
 
     async def _ask(self, agent: "UnevenAgent", csr: bytes) -> ca_pb2.IssueCertificateResponse:
         """Ask as a daemon does: its own manager, and then the leader."""
@@ -104,7 +104,9 @@ class Certificates:
         consensus = SimpleNamespace(leadership=SimpleNamespace(is_leader=world.leader is manager, leader_addr=""))
         replicator = SimpleNamespace(update=self._write)
         credentials = self._credentials[manager.id]
-        return Authority(world.view, replicator, consensus, credentials, manager.machine, world.cluster.new_id)
+        return Authority(
+            world.view, replicator, consensus, credentials, manager.machine, world.cluster.new_id, lambda: world.view
+        )
 
     async def _write(self, decide: Callable[[Transaction], T]) -> T:
         return self._world.cluster.write(decide, Writer.AGENTS)

@@ -60,6 +60,8 @@ class UnevenFaults(Faults):
         self._faults.append(Fault(agent.id, world.now, world.now + seconds * SECOND, is_harmful=True, cuts_off=False))
         self._set_ip_version(agent, 6 if world.ip_version == 4 else 4)
         world.after(seconds * SECOND, partial(self._set_ip_version, agent, world.ip_version))
+        if self._rng.random() < 0.5:
+            world.after(10 * SECOND, self.kill_container)  # so that a task must start meanwhile
 
     def lose_managers(self) -> None:
         """Cut the power of most managers, and often later that of another node."""
@@ -80,8 +82,8 @@ class UnevenFaults(Faults):
         world, error = self._world, self._rng.choice(_CLOCK_ERRORS)
         world.story.tell(f"fault: the clock of {agent.id} is off by {error // SECOND:+} s for {seconds} s")
         self._wrong_clocks.append(Fault(agent.id, world.now, world.now + seconds * SECOND, is_harmful=False))
-        world.set_clock(agent, error)
-        world.after(seconds * SECOND, partial(world.set_clock, agent, 0))
+        agent.machine.clock_error = error
+        world.after(seconds * SECOND, agent.machine.correct_clock)
 
     def _restart(self, agent: UnevenAgent) -> None:
         if self._begin(agent, "restarts its daemon", _RESTART, is_harmful=False):
@@ -96,10 +98,12 @@ class UnevenFaults(Faults):
         for other in others:
             world.broken_links.append({node_id, other})
             world.after(seconds * SECOND, partial(world.broken_links.remove, {node_id, other}))
+        world.resume_probes()
 
     def _set_ip_version(self, agent: UnevenAgent, version: int) -> None:
         agent.machine.ip_version = version
         agent.address = agent.machine.address
+        self._world.resume_probes()
         if agent.connected:
             agent.connect()
 

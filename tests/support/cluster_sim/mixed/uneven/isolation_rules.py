@@ -7,7 +7,7 @@ another task could serve them.
 from collections.abc import Hashable, Iterator
 
 from core.clock import SECOND
-from core.model import Task, TaskState
+from core.model import NetworkPeer, Task, TaskState
 from core.settings import autoscale
 from manager.state.store import Commit
 from tests.support.cluster_sim.log_rules import is_live
@@ -15,6 +15,7 @@ from tests.support.cluster_sim.mixed.announcements import Announcements
 from tests.support.cluster_sim.mixed.specs import is_in_stack
 from tests.support.cluster_sim.mixed.uneven.agent import UnevenAgent
 from tests.support.cluster_sim.mixed.uneven.chores import PREVIEW
+from tests.support.cluster_sim.mixed.uneven.clients import choices_of
 from tests.support.cluster_sim.mixed.uneven.faults import UnevenFaults
 from tests.support.cluster_sim.mixed.uneven.world import UnevenWorld
 
@@ -97,18 +98,19 @@ class IsolationRules:
 
     def _lost_clients(self) -> Iterator[tuple[str, str, str]]:
         """Yield the clients' node, the task's node and the service, if another task could serve these clients."""
-        agents = self._world.agents.values()
-        for agent in agents:
-            if not agent.is_cut and not all(self._world.reaches(agent, other) for other in agents):
-                yield from self._lost_clients_of(agent)
+        for agent in self._world.agents.values():
+            for choice in () if agent.is_cut else choices_of(agent):
+                serving = [task for peer in choice.offered if (task := self._serving_task(agent, peer))]
+                lost = (peer for peer in choice.chosen if self._is_known_loss(agent, peer))
+                if serving:
+                    node_ids = [peer.node_id for peer in lost] if choice.chosen else ["no node"]
+                    yield from ((agent.id, node_id, serving[0].service_name) for node_id in node_ids)
 
-    def _lost_clients_of(self, agent: UnevenAgent) -> Iterator[tuple[str, str, str]]:
-        world = self._world
-        reached = {other.id: other for other in world.agents.values() if world.reaches(agent, other)}
-        for network in agent.networks_held.known.values():
-            offered = (peer for peer in network.peers.values() if peer.serving and peer.node_id in reached)
-            serving = filter(None, (reached[peer.node_id].running.get(peer.task_id) for peer in offered))
-            for service_id, name in {task.service_id: task.service_name for task in serving}.items():
-                for peer in agent.networks_held.backends(network, service_id):
-                    if peer.node_id not in reached:
-                        yield agent.id, peer.node_id, name
+    def _serving_task(self, client: UnevenAgent, peer: NetworkPeer) -> Task | None:
+        other = self._world.agents[peer.node_id]
+        return other.running.get(peer.task_id) if self._world.reaches(client, other) else None
+
+    def _is_known_loss(self, client: UnevenAgent, peer: NetworkPeer) -> bool:
+        """Return whether the task does not serve the client. Nobody can know of an exit beside a stalled daemon."""
+        other = self._world.agents[peer.node_id]
+        return not self._serving_task(client, peer) and not (other.is_cut and self._world.reaches(client, other))

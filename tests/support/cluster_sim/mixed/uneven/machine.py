@@ -26,6 +26,9 @@ class Machine:
         self.is_on = True
         self._booted_at = self._true_time()
 
+    def correct_clock(self) -> None:
+        self.clock_error = 0
+
     def time_ns(self) -> int:
         return self._true_time() + self.clock_error
 

@@ -10,6 +10,7 @@ from core.model import BackupSnapshot, NodeState, Release, Service, Volume
 from manager.state.store import Commit, EventKind
 from tests.support.cluster_sim.mixed.specs import STACK
 from tests.support.cluster_sim.mixed.uneven.chores import KEPT_BACKUPS, NOTES, PERIOD, PREVIEW, Chores
+from tests.support.cluster_sim.mixed.uneven.clients import choices_of
 from tests.support.cluster_sim.mixed.uneven.faults import UnevenFaults
 from tests.support.cluster_sim.mixed.uneven.world import UnevenWorld
 
@@ -39,6 +40,10 @@ class RecoveryRules:
                 yield "a node keeps a certificate that is not valid", agent.id
             if world.view.node(agent.id).status.state is not NodeState.READY:
                 yield "a node stays down", agent.id
+            if agent.description.reports:
+                yield "a node keeps reporting a fault", agent.description.reports[0].message
+            if any(len(choice.chosen) < len(choice.offered) for choice in choices_of(agent)):
+                yield "clients do not return to a task", f"on {agent.id}"
 
     def problems_of_chores(self) -> Iterator[tuple[str, str]]:
         """Yield a rule and a detail for each thing that should have happened since the faults."""

@@ -3,7 +3,9 @@
 from collections.abc import Callable, Iterator
 
 from core.clock import SECOND
+from core.model import Task
 from tests.support.cluster_sim.mixed.run import MixedSimulation
+from tests.support.cluster_sim.mixed.specs import WEB
 from tests.support.cluster_sim.mixed.story import Story
 from tests.support.cluster_sim.mixed.uneven import faults
 from tests.support.cluster_sim.mixed.uneven.chores import Chores
@@ -32,6 +34,7 @@ class UnevenSimulation(MixedSimulation):
 
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
+        self._addresses.on_change.append(self._note_port_tasks)
         self._chores = Chores(self._world)
         self._isolation = IsolationRules(self._world, self._announcements, self._faults)
         self._recovery = RecoveryRules(self._world, self._chores, self._faults)
@@ -42,6 +45,10 @@ class UnevenSimulation(MixedSimulation):
             return super().run()
         finally:
             self._world.certificates.close()
+
+    def _note_port_tasks(self, name: str, before: list[Task], after: list[Task]) -> None:
+        if name == WEB:
+            self._world.port_tasks = [task.id for task in after]
 
     def _run_steps(self) -> None:
         self._deploy_first_version()

@@ -1,6 +1,6 @@
 """A simulated cluster whose managers run on its nodes, so that it can be without a leader."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import replace
 from functools import cached_property, partial
 from random import Random
@@ -10,6 +10,7 @@ from core.model import BackupSnapshot, NodeSpec, Role
 from manager.state.store import Change
 from tests.support.cluster_sim.mixed.uneven.agent import UnevenAgent
 from tests.support.cluster_sim.mixed.uneven.certificates import Certificates
+from tests.support.cluster_sim.mixed.uneven.leader_clock import LeaderClock
 from tests.support.cluster_sim.mixed.world import MixedWorld
 from tests.support.memory.small_cluster import SmallCluster
 
@@ -19,10 +20,6 @@ RETRY = 2 * SECOND
 
 class _Managers(SmallCluster):
     has_leader = True
-
-    def lead(self) -> None:
-        self.has_leader = True
-        super().lead()
 
     def stop_leading(self) -> None:
         self.has_leader = False
@@ -41,6 +38,8 @@ class UnevenWorld(MixedWorld):
         self.manager_ids = [f"node-{number}" for number in range(rng.choice([1, 3]))]
         self.broken_links: list[set[str]] = []
         """The pairs of nodes between which the packets of containers are lost."""
+        self.port_tasks: Collection[str] = ()
+        """The ids of the tasks to which the leader sends the visitors."""
         self.on_leader: list[Callable[[], None]] = []
         """The functions are called when the cluster loses or gets a leader."""
         self.on_refusal: list[Callable[[UnevenAgent], None]] = []
@@ -49,14 +48,23 @@ class UnevenWorld(MixedWorld):
         """The functions get a volume's name, its new snapshot, and the snapshots that are kept."""
         self._leader_error = 0
         """By how much (ns) the leader's time is ahead."""
+        self.leader_clock: LeaderClock | None = None
+        self._steady_error = 0
         super().__init__(rng, nodes, cpus)
         self.leader: UnevenAgent | None = self.agents[self.manager_ids[0]]
+        self._take_over_clock()
         machines = ", ".join(agent.description.platform.architecture for agent in self.agents.values())
         self.story.tell(f"{len(self.manager_ids)} managers, IPv{self.ip_version}; {machines}")
 
     @property
     def now(self) -> int:
         return self.cluster.now - self._leader_error
+
+    def steady_time(self) -> int:
+        return self.now + self._steady_error
+
+    def set_leaders_time(self, time: int) -> None:
+        self._leader_error, self.cluster.now = time - self.now, time
 
     @cached_property
     def certificates(self) -> Certificates:
@@ -71,14 +79,14 @@ class UnevenWorld(MixedWorld):
             return False
         return one.machine.ip_version == other.machine.ip_version and {one.id, other.id} not in self.broken_links
 
-    def set_clock(self, agent: UnevenAgent, error: int) -> None:
-        agent.machine.clock_error = error
-        if agent is self.leader:
-            self._read_leaders_clock()
+    def resume_probes(self) -> None:
+        """Call this after each change that a probe could notice."""
+        for agent in self.agents.values():
+            agent.networks_held.probes.resume()
 
     def cut(self, agent: UnevenAgent, seconds: int) -> None:
         agent.is_cut = True
-        self.after(seconds * SECOND, partial(setattr, agent, "is_cut", False))
+        self.after(seconds * SECOND, partial(self._end_cut, agent))
         super().cut(agent, seconds)
         if self.leader is not None and not self._has_quorum(self.leader, are_connected=True):
             self._lose_leader()
@@ -86,6 +94,10 @@ class UnevenWorld(MixedWorld):
     def change_leader(self) -> None:
         if self.leader is not None:
             self._lose_leader()
+
+    def _end_cut(self, agent: UnevenAgent) -> None:
+        agent.is_cut = False
+        self.resume_probes()
 
     def _has_quorum(self, candidate: UnevenAgent, are_connected: bool = False) -> bool:
         """The dates of certificates matter only for new connections."""
@@ -96,7 +108,8 @@ class UnevenWorld(MixedWorld):
 
     def _lose_leader(self) -> None:
         self.story.tell(f"{self.leader.id} no longer leads")
-        self.leader = None
+        self.leader_clock.close()
+        self.leader = self.leader_clock = None
         self.cluster.stop_leading()
         self.networks.close()
         self.sessions.clear()
@@ -112,15 +125,17 @@ class UnevenWorld(MixedWorld):
         if not candidates:
             return
         self.leader = self.rng.choice(candidates)
-        self._read_leaders_clock()
+        self.cluster.has_leader = True
         self.story.tell(f"{self.leader.id} leads")
         for notify in self.on_leader:
             notify()
+        self._take_over_clock()
         super().change_leader()
 
-    def _read_leaders_clock(self) -> None:
-        now, time = self.now, self.leader.daemon_time()
-        self.cluster.now, self._leader_error = time, time - now
+    def _take_over_clock(self) -> None:
+        self.leader_clock = LeaderClock(self, self.leader)
+        self._steady_error = self.leader_clock.steady_error
+        self.leader_clock.begin()
 
     def _reconnect(self, agent: UnevenAgent) -> None:
         if agent.connected or agent.is_cut:

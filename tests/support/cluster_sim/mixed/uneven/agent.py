@@ -66,6 +66,7 @@ class UnevenAgent(MixedAgent):
         with self.machine.as_host():
             self.steady_clock = SteadyClock()
         self.networks_held.probes.restart()
+        self.volumes.restart()
         self._world.certificates.start_renewals(self)
 
     def restart_daemon(self, seconds: int) -> None:

@@ -34,7 +34,7 @@ _PERIOD = 5
 
 
 class Certificates:
-    """The cluster is a month old, and the nodes' first certificates a few days."""
+    """The cluster is two months old. The nodes' first certificates are not yet due for renewal."""
 
     def __init__(self, world: "UnevenWorld") -> None:
         self._world = world
@@ -42,7 +42,7 @@ class Certificates:
         self._loop = SimulatedLoop(self._rng)
         self._credentials: dict[str, Credentials] = {}
         self._renewals: dict[str, asyncio.Task[None]] = {}
-        root_ca = new_cluster(world.now - 30 * DAY, lambda: "").root_ca
+        root_ca = new_cluster(world.now - 60 * DAY, lambda: "").root_ca
         world.cluster.write(lambda tx: tx.update(replace(tx.cluster, root_ca=root_ca)))
         self._run()
 
@@ -78,7 +78,7 @@ class Certificates:
         cluster = self._world.cluster.store.cluster
         root = cluster.root_ca
         identity = NodeIdentity(agent.id, self._world.usual_spec(agent.id).role, cluster.id)
-        issued_at = self._world.now - self._rng.randint(2, 5) * DAY
+        issued_at = self._world.now - self._rng.randint(2, 40) * DAY
         key, csr = new_key_and_csr()
         certificate = issue(root.cert, root.key, csr, identity, issued_at, cluster.spec.node_cert_expiry)
         credentials = Credentials(key, certificate, root.cert)

@@ -5,12 +5,12 @@ from datetime import UTC, datetime
 from typing import NamedTuple
 
 from core.clock import SECOND
-from core.model import Mount, MountType, ServiceMode, ServiceSpec, VolumeOptions
+from core.model import Mount, MountType, ServiceMode, ServiceSpec, TaskState, VolumeOptions
 from core.settings import volumes
 from core.settings.cron import CRON
 from core.settings.labels import STACK
 from tests.support.cluster_sim.mixed.project import BACKUP_TARGET
-from tests.support.cluster_sim.mixed.specs import DAY, HOUR, MINUTE, Image
+from tests.support.cluster_sim.mixed.specs import DAY, HOUR, MINUTE, Image, place_of
 from tests.support.cluster_sim.mixed.uneven.world import UnevenWorld
 from tests.support.memory.releases import request_for, submit
 from tests.support.memory.small_cluster import spec
@@ -60,19 +60,26 @@ class Chores:
         self._world.story.tell("user: renew the registry's login")
         names = [service.spec.name for service in self._world.services()]
         for service in filter(None, map(self._cluster.named, (*names, _PAUSED, _COMPLETED, FREQUENT))):
-            before = self._facts_of(service.id)
+            rejected = self._slots_of_rejected_tasks(service.id)
+            before = self._facts_of(service.id, rejected)
             service = self._cluster.service(service.id)
             self._cluster.update(service.id, _with_container(service.spec, registry_auth=f"login-{self._logins}"))
-            after = self._facts_of(service.id)
+            after = self._facts_of(service.id, rejected)
             for fact in (fact for fact in before if before[fact] != after[fact]):
                 self._world.story.fail(f"a new login changes {fact}", service.spec.name, service.spec.name)
 
-    def _facts_of(self, service_id: str) -> dict[str, object]:
+    def _slots_of_rejected_tasks(self, service_id: str) -> set[tuple[str, int | str]]:
+        """Return the slots that try once more with a new login, as the manual says."""
         self._cluster.settle()
+        last_tasks = {place_of(task): task for task in self._cluster.tasks(service_id)}
+        return {place for place, task in last_tasks.items() if task.status.state is TaskState.REJECTED}
+
+    def _facts_of(self, service_id: str, ignored_slots: set[tuple[str, int | str]]) -> dict[str, object]:
+        tasks = (task for task in self._cluster.tasks(service_id) if place_of(task) not in ignored_slots)
         service = self._cluster.service(service_id)
         previous = service.previous_spec
         return {
-            "a service's tasks": {task.id: task.desired_state for task in self._cluster.tasks(service_id)},
+            "a service's tasks": {task.id: task.desired_state for task in tasks},
             "the state of an update": service.update_status and service.update_status.state,
             "the target of a rollback": previous and _with_container(previous, registry_auth=""),
         }

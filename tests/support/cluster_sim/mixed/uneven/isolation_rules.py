@@ -18,6 +18,7 @@ from tests.support.cluster_sim.mixed.uneven.chores import PREVIEW
 from tests.support.cluster_sim.mixed.uneven.clients import choices_of
 from tests.support.cluster_sim.mixed.uneven.faults import UnevenFaults
 from tests.support.cluster_sim.mixed.uneven.world import UnevenWorld
+from worker.network.plan import own_address
 
 _PERIOD = 5 * SECOND
 _LONGEST_START = 120 * SECOND
@@ -107,8 +108,11 @@ class IsolationRules:
                     yield from ((agent.id, node_id, serving[0].service_name) for node_id in node_ids)
 
     def _serving_task(self, client: UnevenAgent, peer: NetworkPeer) -> Task | None:
+        """Return the task if it runs, and the client reaches it. A new address works only once the leader tells it."""
         other = self._world.agents[peer.node_id]
-        return other.running.get(peer.task_id) if self._world.reaches(client, other) else None
+        addresses = own_address(client.networks_held.described, client.id), peer.node_addr
+        is_reached = self._world.reaches(client, other) and addresses == (client.address, other.address)
+        return other.running.get(peer.task_id) if is_reached else None
 
     def _is_known_loss(self, client: UnevenAgent, peer: NetworkPeer) -> bool:
         """Return whether the task does not serve the client. Nobody can know of an exit beside a stalled daemon."""

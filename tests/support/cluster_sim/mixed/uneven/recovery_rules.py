@@ -78,7 +78,7 @@ class RecoveryRules:
             self._story.fail("one of the newest backups is deleted", f"backup {int(lost.id, 16)}")
 
     def _check_copies(self) -> None:
-        """A node keeps the data of a moved volume for a week, which is longer than any run."""
+        """A node keeps the data of a moved volume for a day, which is longer than any run."""
         self._world.after(_CLEANUP_PERIOD, self._check_copies)
         for agent in self._world.agents.values():
             for name in () if agent.is_cut else agent.volumes.delete_expired_copies():

@@ -88,7 +88,7 @@ class ScheduleRules:
     def _check_has_run(self, name: str, time: int) -> None:
         view = self._world.view
         job = view.service_by_name(name)
-        if job is None or self._chores.created_at > time:
+        if job is None or self._chores.created_at >= time:
             return
         self._story.outcomes["required cron run"] += 1
         runs = [run for run in self._runs[name] if run.scheduled_at == time]

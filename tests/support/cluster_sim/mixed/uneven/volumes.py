@@ -4,10 +4,14 @@ from core.model import BackupSnapshot, CopyKind, VolumeJob
 from core.settings.retention import Retention
 from core.settings.volumes import settings_of
 from tests.support.cluster_sim.volume_agent import VolumeAgent
-from worker.volumes.rules import is_obsolete
+from worker.volumes.rules import CopyClocks, is_obsolete
 
 
 class ExpiringVolumes(VolumeAgent):
+    def restart(self) -> None:
+        """Call this at each start of the daemon."""
+        self._copy_clocks = CopyClocks()
+
     def store_backup(self, job: VolumeJob, at: int, rows: frozenset[int]) -> tuple[BackupSnapshot, ...]:
         made = super().store_backup(job, at, rows)
         repository = self.repository_of(job)
@@ -20,8 +24,9 @@ class ExpiringVolumes(VolumeAgent):
 
     def delete_expired_copies(self) -> list[str]:
         """Delete the data that was set aside, if its time has come. Return the names of its volumes."""
-        kept = (copy for copy, _ in self.disk.copies.values() if copy.kind is CopyKind.SET_ASIDE)
-        expired = [copy for copy in kept if is_obsolete(copy, self.home(copy.name), 0, self.agent.system_time())]
+        kept = [copy for copy, _ in self.disk.copies.values() if copy.kind is CopyKind.SET_ASIDE]
+        times = self._copy_clocks.times(kept, self.agent.system_time(), self.agent.machine.monotonic_ns())
+        expired = [copy for copy in kept if is_obsolete(copy, self.home(copy.name), 0, times[copy])]
         for copy in expired:
             del self.disk.copies[copy.name, copy.id]
             self.check_soon()

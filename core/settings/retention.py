@@ -11,6 +11,8 @@ from core.model import BackupSnapshot
 from core.settings.volumes import BackupPlan, parse_min_keep
 
 _DAY = 24 * 3600 * SECOND
+_CLOCK_SKEW = 5 * SECOND
+"""The usual difference between the clocks of two nodes is smaller."""
 MANUAL_LIFETIME = 7 * _DAY
 """A manual backup stays at least so long (ns)."""
 MAX_SNAPSHOTS = 200
@@ -48,7 +50,7 @@ class Retention:
         if not self.keep:
             return []
         tagged = [item for item in snapshots if item.tag == self.tag]
-        series = [item for item in tagged if not is_ahead(item.at, now)]
+        series = [item for item in tagged if item.at <= now + _CLOCK_SKEW]
         expired = self._expired_of(tagged[len(series) :], now)
         if count := self._count_before_gap(series, now):
             before, series = series[:count], series[count:]

@@ -121,3 +121,9 @@ def test_backups_from_before_a_long_outage_expire_a_day_after_it_or_when_the_tar
     later = series(25, HOUR, end + 80 * DAY)
     assert set(stored) <= set(retention.expired([*stored, *later], later[-1].at))
     assert set(stored) <= set(replace(retention, doubts_gaps=False).expired([*stored, *later[:3]], later[2].at))
+
+
+def test_new_backup_stays_if_its_clock_is_a_little_behind():
+    retention = Retention.of_volume(TAG, parse_backup("nas every=5m keep=2"), "")
+    new = series(1, 1, MIDNIGHT - HOUR // 2)
+    assert retention.expired([*new, *series(2, HOUR // 12)], new[0].at) == []

@@ -2,6 +2,7 @@
 
 from core.model import Availability, Node, NodeState, Silence
 from core.timing import LONGEST_NODE_WAIT, NODE_GRACE_PERIOD
+from manager.queries.cluster_time import time_of_cluster
 from manager.state.store import Event, EventKind, View
 
 KEPT_RETURNS = 3
@@ -47,11 +48,21 @@ def is_lost(node: Node | None) -> bool:
 
 
 def end_of_silence(view: View, node: Node, silence: Silence) -> int:
-    """Return the time (ns) at which this kind of wait for a node that is down ends."""
+    """Return the time (ns) at which this kind of wait for a node that is down ends.
+
+    A leader whose clock is far ahead refuses sound nodes, because it takes their certificates for expired. So their
+    tasks wait at least until its clock is trusted.
+    """
+    end = node.status.down_since + _length_of(view, silence)
+    is_refused = 0 < node.certificate_expires_at <= node.status.down_since
+    return max(end, time_of_cluster(view).trusted_at) if is_refused else end
+
+
+def _length_of(view: View, silence: Silence) -> int:
     if silence is Silence.LONG:
-        return node.status.down_since + LONGEST_NODE_WAIT
+        return LONGEST_NODE_WAIT
     period = view.cluster.spec.node_grace_period if view.cluster is not None else None
-    return node.status.down_since + (NODE_GRACE_PERIOD if period is None else period)
+    return NODE_GRACE_PERIOD if period is None else period
 
 
 def is_usable(node: Node | None) -> bool:

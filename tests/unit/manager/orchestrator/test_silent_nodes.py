@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from core.clock import SECOND
+from core.clock import SECOND, SETTLING_TIME
 from core.errors import InvalidArgument
-from core.levels import LEVEL_0_4
+from core.levels import LEVEL, LEVEL_0_4
 from core.model import (
     Availability,
     ClusterSpec,
@@ -28,12 +28,14 @@ from manager.dispatcher.nodes import register
 from manager.hazards.nodes import of_drain
 from manager.queries.last_servers import last_servers, may_need
 from manager.queries.nodes import is_silent
+from tests.support.memory.clock_steps import step_clock
 from tests.support.memory.releases import migration, release_of, server
 from tests.support.memory.small_cluster import SmallCluster
 from tests.support.memory.volume_cluster import mount, using
 from tests.unit.manager.control.releases.site import Site, app
 
 STOP_FIRST = UpdateConfig()
+DAY = 24 * 3600
 
 
 class Stalling(Site):
@@ -99,6 +101,34 @@ def test_clients_go_to_other_replicas_and_the_tasks_stay_if_the_node_returns():
     assert [task.id for task in site.tasks(site.named("web").id)] == before
     assert len(site.of_route()) == 2
     assert always_served(site)
+
+
+def _with_node_refused_by_a_wrong_clock() -> tuple[Stalling, Task]:
+    """Set the leader's clock 80 days ahead, so that the certificate of the task's node seems expired."""
+    site = deployed(web())
+    site.write(lambda tx: tx.change(tx.cluster, level=LEVEL))
+    task = site.only("web")
+    site.change_node(task.node_id, certificate_expires_at=site.now + 50 * DAY * SECOND)
+    step_clock(site, 80 * DAY)
+    site.stall(task.node_id)
+    return site, task
+
+
+def test_tasks_stay_while_a_clock_that_is_ahead_keeps_their_node_out():
+    site, task = _with_node_refused_by_a_wrong_clock()
+    site.run(30)
+    site.wait(600)
+    step_clock(site, -80 * DAY)
+    site.resume(task.node_id)
+    site.run(12)
+    assert site.wanted("web") == [task.id]
+
+
+def test_tasks_of_a_node_with_an_expired_certificate_are_replaced_once_the_clock_is_trusted():
+    site, task = _with_node_refused_by_a_wrong_clock()
+    site.run(30)
+    site.wait(SETTLING_TIME / SECOND)
+    assert task.id not in site.wanted("web")
 
 
 def test_last_task_keeps_its_clients_until_its_replacement_runs_however_long_that_takes():

@@ -4,33 +4,39 @@ import pytest
 
 from tests.sim.manager.test_cluster_sim import seeds
 from tests.support.cluster_sim.mixed.run import MixedSimulation
+from tests.support.cluster_sim.mixed.uneven.run import simulation_of
 
 QUICK_SEEDS = (10, 18, 22, 47)
 """They have a tight cluster, a mistyped constraint and tag, a deployment in a watch, and a rebalanced migration."""
+EARLIER_FAILURES = (47, 59, 150, 241, 248, 256, 268, 282, 367, 401, 664, 948, 978)
+EARLIER_FAILURES += (1100, 1140, 1153, 1190, 1270, 1386, 1775, 1951, 1971)
+"""These seeds have failed with equal nodes."""
 
 
 def in_tier(seed: int):
     return seed if seed in QUICK_SEEDS else pytest.param(seed, marks=pytest.mark.slow)
 
 
-@pytest.mark.parametrize(
-    "seed",
-    [
-        in_tier(seed)
-        for seed in seeds(
-            "0-39,47,59,150,241,248,256,268,282,367,401,664,948,978,1100,1140,1153,1190,1270,1386,1775,1951,1971"
-        )
-    ],
-)
-def test_mixed_features_keep_the_promises(seed: int) -> None:
-    if violations := MixedSimulation(seed).run().violations:
-        hint = f"to repeat: python -m tests.support.cluster_sim.mixed {seed}"
+def check(simulation: MixedSimulation, arguments: str) -> None:
+    if violations := simulation.run().violations:
+        hint = f"to repeat: python -m tests.support.cluster_sim.mixed {arguments}"
         pytest.fail("\n\n".join([hint, *map(str, violations.values())]), pytrace=False)
 
 
+@pytest.mark.parametrize("seed", [in_tier(seed) for seed in seeds("0-29,327")])
+def test_mixed_features_keep_the_promises(seed: int) -> None:
+    check(simulation_of(seed), str(seed))
+
+
+@pytest.mark.parametrize("seed", [in_tier(seed) for seed in EARLIER_FAILURES])
+def test_earlier_failures_do_not_return(seed: int) -> None:
+    check(MixedSimulation(seed), f"--equal-nodes {seed}")
+
+
 @pytest.mark.slow
-def test_seed_is_repeatable() -> None:
-    assert MixedSimulation(3).run().events == MixedSimulation(3).run().events
+@pytest.mark.parametrize("seed", [2, 3])
+def test_seed_is_repeatable(seed: int) -> None:
+    assert simulation_of(seed).run().events == simulation_of(seed).run().events
 
 
 @pytest.mark.nightly

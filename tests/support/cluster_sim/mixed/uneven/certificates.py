@@ -82,6 +82,7 @@ class Certificates:
         key, csr = new_key_and_csr()
         certificate = issue(root.cert, root.key, csr, identity, issued_at, cluster.spec.node_cert_expiry)
         credentials = Credentials(key, certificate, root.cert)
+        self._world.cluster.change_node(agent.id, certificate_expires_at=credentials.expires_at)
         credentials.subscribe(lambda: self._tell_renewal(agent))
         return credentials
 

@@ -12,9 +12,13 @@ OF_CLOCKS = ("step_clock", "step_clock", "boot_with_wrong_clock", "restart_daemo
 OF_NETWORKS = ("break_link", "break_all_links", "change_ip_version", "kill_container")
 OF_MANAGERS = ("lose_managers", "power_off", "stall")
 
-_CLOCK_ERRORS = (-DAY, -40 * MINUTE, -10 * MINUTE, -30 * SECOND, 30 * SECOND, 15 * MINUTE, 3 * HOUR, 2 * DAY, 80 * DAY)
+_CLOCK_ERRORS = (-DAY, -40 * MINUTE, -10 * MINUTE, -45 * SECOND, 45 * SECOND, 15 * MINUTE, 3 * HOUR, 2 * DAY, 80 * DAY)
 _RESTART = 2
 """The seconds that a daemon needs for a restart."""
+
+
+class _Refusal(Fault):
+    """The leader takes a sound node's certificate for expired, because its own clock is ahead."""
 
 
 class UnevenFaults(Faults):
@@ -119,20 +123,24 @@ class UnevenFaults(Faults):
                 fault.delay = max(0, now - fault.end)
 
     def _note_refusal(self, agent: UnevenAgent) -> None:
-        """A node that its own clock keeps from the leader is cut off by its own fault."""
-        if agent.machine.clock_error:
-            self._faults.append(Fault(agent.id, agent.silent_since, self._world.now + RETRY, is_harmful=True))
+        """Record that a clock keeps the node from connecting. The manual says that one that is far ahead does."""
+        world = self._world
+        if not world.certificates.is_valid(world.leader, agent.system_time()) and agent.machine.clock_error:
+            self._faults.append(Fault(agent.id, agent.silent_since, world.now + RETRY, is_harmful=True))
+        elif world.leader.machine.clock_error:
+            self._faults.append(_Refusal(agent.id, world.now, world.now + RETRY, is_harmful=True, cuts_off=False))
 
     @property
     def over_at(self) -> int:
         return max((fault.known_at for fault in (*self._faults, *self._wrong_clocks)), default=0)
 
     def had_fault(self, node_id: str, since: int) -> bool:
-        """Return whether the node has had a fault since that time, other than a wrong clock."""
-        return any(fault.node_id == node_id and fault.known_at >= since for fault in self._faults)
+        """Return whether the node has had a fault of its own since that time, other than a wrong clock."""
+        own = (fault for fault in self._faults if fault.node_id == node_id and not isinstance(fault, _Refusal))
+        return any(fault.known_at >= since for fault in own)
 
     def had_silence(self, since: int) -> bool:
-        return any(fault.cuts_off and fault.known_at >= since for fault in self._faults)
+        return any(fault.known_at >= since for fault in self._faults if fault.cuts_off or isinstance(fault, _Refusal))
 
     def had_wrong_clock(self, node_id: str, since: int) -> bool:
         return any(fault.node_id == node_id and fault.end >= since for fault in self._wrong_clocks)

@@ -115,6 +115,13 @@ class IsolationRules:
         return other.running.get(peer.task_id) if is_reached else None
 
     def _is_known_loss(self, client: UnevenAgent, peer: NetworkPeer) -> bool:
-        """Return whether the task does not serve the client. Nobody can know of an exit beside a stalled daemon."""
-        other = self._world.agents[peer.node_id]
-        return not self._serving_task(client, peer) and not (other.is_cut and self._world.reaches(client, other))
+        """Return whether the task does not serve the client, and the client's node can know that.
+
+        It cannot know of an exit beside a stalled daemon, or of the tasks that a leader replaces without telling it.
+        """
+        world = self._world
+        other = world.agents[peer.node_id]
+        if not world.reaches(client, other):
+            return True
+        is_uninformed = other.is_cut or (world.leader is not None and not client.connected)
+        return not is_uninformed and not self._serving_task(client, peer)

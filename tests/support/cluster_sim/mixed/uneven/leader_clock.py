@@ -4,17 +4,16 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from manager.dispatcher.clock_feed import ClockFeed
-from manager.queries.cluster_time import cluster_time
-from manager.server.timekeeping import Timekeeper
-from worker.feeds.clock import ClockFollower
-
 from core.clock import SECOND
+from manager.dispatcher.clock_feed import ClockFeed
 from manager.dispatcher.feed import ChangeNode
 from manager.dispatcher.nodes import update
+from manager.queries.cluster_time import cluster_time
+from manager.server.timekeeping import Timekeeper
 from tests.support.cluster_sim.networks import SimClock
 from tests.support.fakes.feeds import term_without_writes
 from tests.support.memory.small_cluster import Writer
+from worker.feeds.clock import ClockFollower
 
 if TYPE_CHECKING:
     from tests.support.cluster_sim.mixed.uneven.agent import UnevenAgent

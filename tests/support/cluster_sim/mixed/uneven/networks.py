@@ -3,11 +3,10 @@
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from worker.network.peers.steering import avoiding
-
 from core.model import NetworkUpdate, Task
 from tests.support.cluster_sim.mixed.uneven.probes import Probes
 from tests.support.cluster_sim.networks import HeldNetworks
+from worker.network.peers.steering import avoiding
 from worker.network.plan import NodeLink, device_name, plan, without_unusable_peers
 from worker.network.state import Networks, merged
 

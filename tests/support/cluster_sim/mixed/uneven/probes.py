@@ -4,14 +4,13 @@ from collections.abc import Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
+from core.clock import SECOND
+from core.model import TaskState
+from core.ports import DATA_PATH_PORT
 from worker.network.peers.data_path import judge
 from worker.network.peers.frames import Frame, Kind, ended_mask
 from worker.network.peers.steering import Unusable, alternatives
 from worker.network.peers.tracker import Peers, Target
-
-from core.clock import SECOND
-from core.model import TaskState
-from core.ports import DATA_PATH_PORT
 from worker.network.plan import mac_of
 from worker.network.state import Networks
 

@@ -8,11 +8,12 @@ from collections.abc import Iterator
 from core.clock import SECOND
 from core.model import BackupSnapshot, NodeState, Release, Service, Volume
 from manager.state.store import Commit, EventKind
-from tests.support.cluster_sim.mixed.specs import STACK
+from tests.support.cluster_sim.mixed.specs import HOUR, STACK
 from tests.support.cluster_sim.mixed.uneven.chores import KEPT_BACKUPS, NOTES, PERIOD, PREVIEW, Chores
 from tests.support.cluster_sim.mixed.uneven.clients import choices_of
 from tests.support.cluster_sim.mixed.uneven.faults import UnevenFaults
 from tests.support.cluster_sim.mixed.uneven.world import UnevenWorld
+from tests.support.cluster_sim.volume_jobs import LONGEST_STEP
 
 _CLEANUP_PERIOD = 30 * SECOND
 
@@ -23,8 +24,8 @@ class RecoveryRules:
         self._story = world.story
         self._chores = chores
         self._faults = faults
-        self._backups: list[BackupSnapshot] = []
-        """All backups of NOTES, in the order in which they were made."""
+        self._backups: dict[BackupSnapshot, int] = {}
+        """Maps all backups of NOTES, in the order in which they were made, to the errors (ns) of their dates."""
         self._backed_up_at = 0
         world.view.watch(self._read)
         world.on_backup.append(self._check_backups)
@@ -72,10 +73,20 @@ class RecoveryRules:
         if name != NOTES:
             return
         self._story.tell(f"backup {int(new.id, 16)} of {name} is made")
-        self._backups.append(new)
+        self._backups[new] = new.at - self._world.now
         self._backed_up_at = self._world.now
-        for lost in set(self._backups[-KEPT_BACKUPS:]) - set(kept):
-            self._story.fail("one of the newest backups is deleted", f"backup {int(lost.id, 16)}")
+        for backup in (new, *self._protected_backups()):
+            if backup not in kept:
+                self._story.fail("one of the newest backups is deleted", f"backup {int(backup.id, 16)}")
+
+    def _protected_backups(self) -> list[BackupSnapshot]:
+        """Return the newest backups, except in the manual's two limits.
+
+        Those with too early a date count as old ones, and those that are dated up to an hour ahead displace others.
+        """
+        if any(0 < error <= HOUR for error in self._backups.values()):
+            return []
+        return [backup for backup in list(self._backups)[-KEPT_BACKUPS:] if self._backups[backup] >= -LONGEST_STEP]
 
     def _check_copies(self) -> None:
         """A node keeps the data of a moved volume for a day, which is longer than any run."""

@@ -52,6 +52,7 @@ class UnevenWorld(MixedWorld):
         self._steady_error = 0
         super().__init__(rng, nodes, cpus)
         self.leader: UnevenAgent | None = self.agents[self.manager_ids[0]]
+        self.leader.steady_clock.is_set = True  # it has led for long, whereas a cold start would delay all deletions
         self._take_over_clock()
         machines = ", ".join(agent.description.platform.architecture for agent in self.agents.values())
         self.story.tell(f"{len(self.manager_ids)} managers, IPv{self.ip_version}; {machines}")

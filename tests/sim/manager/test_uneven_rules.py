@@ -91,7 +91,7 @@ CASES = [
     Case(certificates_from_the_future_stay, "a node keeps a certificate that is not valid", "step_clock", 2),
     Case(leader_ignores_steps, "a cron job misses its time", "boot_with_wrong_clock", 4, -40 * MINUTE),
     Case(jobs_forget_their_last_run, "a cron job runs twice for one time", "step_clock", 3, 15 * MINUTE),
-    Case(steps_change_ages, "a preview is deleted before its time", "step_clock", 0),
+    Case(steps_change_ages, "a preview is deleted before its time", "step_clock", 2),
     Case(copies_expire_by_any_clock, "the kept data of a volume is deleted", "step_clock", 9),
     Case(backups_expire_by_any_date, "one of the newest backups is deleted", "step_clock", 3),
     Case(logins_are_versions, "a new login changes a service's tasks", "change_leader", 1),
@@ -105,6 +105,5 @@ def test_rule_detects_its_violation(case: Case, monkeypatch: Patch) -> None:
     case.break_product(monkeypatch)
     for seed in (case.seed, *range(MOST_SEEDS)):
         if case.rule in run.UnevenSimulation(seed).run().violations:
-            print("FOUND", case.break_product.__name__, seed)
             return
     pytest.fail(f"not detected with {MOST_SEEDS} seeds")

@@ -6,4 +6,6 @@ good versions and `mistakes`, and `operators` change nodes and volumes. `run` ru
 The modules `*_rules` check what pyswarm promises its users. They use none of the product's predicates, only the
 `containers` that run, the `addresses` that nodes receive, the releases' records, the commands' `announcements` and a
 small model of the `room` and the `memory`.
+
+In `uneven`, the nodes differ in their clocks, architectures and links, and the cluster can lose its leader.
 """

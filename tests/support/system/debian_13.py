@@ -13,7 +13,7 @@ _SOURCE = "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] {mirro
 def debian_13_apt(folder: Path, release: str = "trixie") -> list[str]:
     """Download the lists of packages into `folder`, and return the `apt-get` command that uses them."""
     (folder / "lists/partial").mkdir(parents=True)
-    (folder / "sources.list").write_text(_source(release))
+    (folder / "sources.list").write_text(debian_source(release))
     paths = {
         "Cache": folder,
         "Etc::sourcelist": folder / "sources.list",
@@ -34,11 +34,12 @@ def debian_13_system(packages: Sequence[str], setup: Path) -> Path:
         new = archive.with_suffix(".new")
         flags = ("--format=tar", "--variant=essential", "--dpkgopt=force-unsafe-io", f"--include={','.join(packages)}")
         hooks = (f"--customize-hook=upload {setup} /tmp/setup", '--customize-hook=chroot "$1" sh -eu /tmp/setup')
-        subprocess.run(["mmdebstrap", *flags, *hooks, "trixie", new, "-"], input=_source(), text=True, check=True)
+        subprocess.run(["mmdebstrap", *flags, *hooks, "trixie", new, "-"], input=debian_source(), text=True, check=True)
         new.rename(archive)
     return archive
 
 
-def _source(release: str = "trixie") -> str:
+def debian_source(release: str = "trixie") -> str:
+    """Return a line of sources.list."""
     listing = ["apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian"]
     return _SOURCE.format(mirror=subprocess.check_output(listing, text=True).split()[0], release=release)

@@ -57,7 +57,8 @@ def wait_for_sessions(cluster: Cluster, *names: str) -> None:
     """Wait for the nodes' own view, because a leader shows a node as ready until its heartbeats are overdue."""
 
     def is_connected(name: str) -> bool:
-        return not cluster.error(name) and "has not reached a leader" not in cluster.pyswarm(name, "info")
+        is_active = cluster.api(name).get("/info")["Swarm"]["LocalNodeState"] == "active"
+        return is_active and "has not reached a leader" not in cluster.pyswarm(name, "info")
 
     for name in names:
         wait_for(f"{name} has a session", ignoring_errors(lambda name=name: is_connected(name)), timeout=180)
@@ -124,13 +125,12 @@ def test_cluster_returns_after_a_year_without_power(preload: str, managers: int,
         for name in names[:-1] if is_locked else ():
             cluster.pyswarm(name, "unlock", input=unlock_key)
         wait_for_sessions(cluster, *names[:-1])
-        assert "`pyswarm join-token worker`" in cluster.error("w1")
+        cluster.wait_for_error("w1", "`pyswarm join-token worker`")
         wait_for(
             "status names the command",
             lambda: "pyswarm join-token worker" in cluster.pyswarm("m1", "status", check=False),
             timeout=180,
         )
-        print(cluster.pyswarm("m1", "status", check=False), cluster.error("w1"))
         printed = cluster.pyswarm("m1", "join-token", "worker")
         command = next(line.split() for line in printed.splitlines() if "--token" in line)
         cluster.pyswarm("w1", *command[1:])

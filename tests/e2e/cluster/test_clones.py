@@ -85,7 +85,7 @@ def test_cloned_sole_manager_stays_off_and_a_worker_follows_its_new_address(tmp_
         address = str(cluster.lab.config.subnet[100])
         m1.run("sh", "-c", f"ip addr flush dev eth0; ip addr add {address}/24 dev eth0")
         wait_for("m1 has moved", ignoring_errors(lambda: cluster.nodes()["m1"]["Status"]["Addr"] == address))
-        wait_for("w1 names the remedy", lambda: "pyswarm join" in cluster.pyswarm("w1", "info"))
+        wait_for("w1 names the remedy", lambda: "pyswarm reconnect" in cluster.pyswarm("w1", "info"))
         wait_for("w1 is down", lambda: cluster.nodes()["w1"]["Status"]["State"] == "down")
         laptop = Laptop(tmp_path)
         with laptop.sshd(w1):

@@ -9,6 +9,7 @@ from core.clock import SECOND
 from core.model import BackupSnapshot, NodeState, Release, Service, Volume
 from manager.state.store import Commit, EventKind
 from tests.support.cluster_sim.mixed.specs import HOUR, STACK
+from tests.support.cluster_sim.mixed.uneven.agent import UnevenAgent
 from tests.support.cluster_sim.mixed.uneven.chores import KEPT_BACKUPS, NOTES, PERIOD, PREVIEW, Chores
 from tests.support.cluster_sim.mixed.uneven.clients import choices_of
 from tests.support.cluster_sim.mixed.uneven.faults import UnevenFaults
@@ -69,13 +70,16 @@ class RecoveryRules:
         if (left := deployed_at + ttl - self._world.now) > SECOND:
             self._story.fail("a preview is deleted before its time", f"{left // SECOND} s were left")
 
-    def _check_backups(self, name: str, new: BackupSnapshot, kept: list[BackupSnapshot]) -> None:
+    def _check_backups(self, home: UnevenAgent, name: str, new: BackupSnapshot, kept: list[BackupSnapshot]) -> None:
         if name != NOTES:
             return
         self._story.tell(f"backup {int(new.id, 16)} of {name} is made")
         self._backups[new] = new.at - self._world.now
         self._backed_up_at = self._world.now
-        for backup in (new, *self._protected_backups()):
+        protected = self._protected_backups()
+        if home.system_time() - new.at <= LONGEST_STEP:  # else the clock was corrected during the backup
+            protected.append(new)
+        for backup in protected:
             if backup not in kept:
                 self._story.fail("one of the newest backups is deleted", f"backup {int(backup.id, 16)}")
 

@@ -19,7 +19,7 @@ class ExpiringVolumes(VolumeAgent):
         for snapshot in retention.expired(_by_time(made), self.agent.system_time()):
             del repository[snapshot]
         for notify in self.world.on_backup:
-            notify(job.name, made[-1], list(repository))
+            notify(self.agent, job.name, made[-1], list(repository))
         return _by_time(tuple(repository))
 
     def delete_expired_copies(self) -> list[str]:

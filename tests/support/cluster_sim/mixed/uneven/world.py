@@ -44,8 +44,8 @@ class UnevenWorld(MixedWorld):
         """The functions are called when the cluster loses or gets a leader."""
         self.on_refusal: list[Callable[[UnevenAgent], None]] = []
         """The functions get a node that cannot connect to the leader, because of a certificate's dates."""
-        self.on_backup: list[Callable[[str, BackupSnapshot, list[BackupSnapshot]], None]] = []
-        """The functions get a volume's name, its new snapshot, and the snapshots that are kept."""
+        self.on_backup: list[Callable[[UnevenAgent, str, BackupSnapshot, list[BackupSnapshot]], None]] = []
+        """The functions get a volume's home, its name, its new snapshot, and the snapshots that are kept."""
         self._leader_error = 0
         """By how much (ns) the leader's time is ahead."""
         self.leader_clock: LeaderClock | None = None

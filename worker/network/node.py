@@ -32,7 +32,7 @@ from worker.network.neighbours import raise_neighbour_limits
 from worker.network.peers.data_path import DataPath
 from worker.network.peers.prober import AgentQueries, Prober
 from worker.network.peers.steering import avoiding
-from worker.network.plan import is_isolated, own_address, without_unusable_peers
+from worker.network.plan import is_isolated, own_address, skipped_peers, without_unusable_peers
 from worker.network.probe import PUBLISHED_PORTS
 from worker.network.setup import HostSetup, OnIngress, remove_all
 from worker.network.state import KnownNetwork, merged
@@ -319,7 +319,8 @@ class NodeNetworks:
     async def _set_up(self, version: int) -> NetworkAck:
         """Make the host's state equal to `_networks`. Call this with `_changed` locked."""
         self._probes.follow(self._networks)
-        errors = await self._setup.apply(self._networks, self._probes.unusable)
+        skipped = skipped_peers(self._described, self._networks)
+        errors = await self._setup.apply(self._networks, self._probes.unusable | skipped)
         await self._probes.respond()
         self._changed.notify_all()
         found = [NetworkError(key, f"network {self._name(key)}: {reason}") for key, reason in sorted(errors.items())]

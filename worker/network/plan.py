@@ -139,6 +139,12 @@ def without_unusable_peers(networks: Networks, node_id: str) -> Networks:
     return found
 
 
+def skipped_peers(described: Networks, usable: Networks) -> frozenset[tuple[str, str]]:
+    """Return the network's id and the peer's id for each peer that `without_unusable_peers` has left out."""
+    changed = (key for key, network in described.items() if usable[key] is not network)
+    return frozenset((key, peer) for key in changed for peer in described[key].peers.keys() - usable[key].peers.keys())
+
+
 def is_isolated(described: Networks, usable: Networks, node_id: str) -> bool:
     """Return whether `without_unusable_peers` has left no other node, and so this node's own address is the odd one.
 

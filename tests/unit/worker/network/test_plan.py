@@ -13,6 +13,7 @@ from worker.network.plan import (
     is_isolated,
     mac_address,
     plan,
+    skipped_peers,
     without_unusable_peers,
 )
 from worker.network.state import merged
@@ -106,3 +107,10 @@ def test_node_is_isolated_if_it_skips_all_of_several_nodes(others: str, expected
     nodes = (NetworkPeer(f"n{n}", node_id=f"n{n}", node_addr=addresses[version]) for n, version in enumerate(others))
     described = known(network(1, peer("a", "10.0.1.3"), *nodes))
     assert is_isolated(described, without_unusable_peers(described, HERE), HERE) is expected
+
+
+def test_skipped_task_is_named_so_that_ports_and_routes_avoid_it() -> None:
+    odd = NetworkPeer("odd", ("10.0.1.4",), "other", "2001:db8::2")
+    described = known(network(1, peer("a", "10.0.1.3"), odd))
+    (network_id,) = described
+    assert skipped_peers(described, without_unusable_peers(described, HERE)) == {(network_id, "odd")}

@@ -1,0 +1,19 @@
+"""pyswarm accepts the values at the edges of specs that a real Docker Swarm runs, except as the manual says."""
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from pyswarm.client.connection import Client
+from tests.support.spec_edges.differences import disagreements
+from tests.support.spec_edges.verdicts import Judge, recorded
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("session", "cluster")
+async def test_refusals_differ_from_swarm_exactly_as_the_manual_says(socket_path: Path) -> None:
+    judge = Judge(Client(f"unix://{socket_path}"), runs_tasks=False)
+    verdicts = await asyncio.to_thread(judge.verdicts)
+    if lines := disagreements(recorded(), verdicts, judge.reasons):
+        pytest.fail("\n".join(lines), pytrace=False)

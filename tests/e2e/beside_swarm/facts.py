@@ -81,17 +81,19 @@ def of_shares(side: Side) -> Facts:
     return {"containers of each service": _listed([str(count) for count in counts])}
 
 
-def of_versions(side: Side) -> Facts:
-    """Return the state of each service's update, the label `version` of its spec, and those of its containers."""
-    facts = {}
-    for service in side.services:
-        state = "{{if .UpdateStatus}}{{.UpdateStatus.State}}{{end}}"
-        version = "{{.Spec.TaskTemplate.ContainerSpec.Labels.version}}"
-        versions = sorted(container["Labels"]["version"] for container in side.containers(service))
-        facts[f"update of {service}"] = side.docker(f"service inspect --format '{state}' {service}") or "none"
-        facts[f"version of {service}"] = side.docker(f"service inspect --format '{version}' {service}")
-        facts[f"running versions of {service}"] = _listed(versions)
-    return facts
+def of_update(side: Side, service: str) -> Facts:
+    state = "{{if .UpdateStatus}}{{.UpdateStatus.State}}{{end}}"
+    return {f"update of {service}": side.docker(f"service inspect --format '{state}' {service}") or "none"}
+
+
+def of_versions(side: Side, service: str) -> Facts:
+    """Return the label `version` of the service's spec, and those of its containers."""
+    version = "{{.Spec.TaskTemplate.ContainerSpec.Labels.version}}"
+    running = sorted(container["Labels"]["version"] for container in side.containers(service))
+    return {
+        f"version of {service}": side.docker(f"service inspect --format '{version}' {service}"),
+        f"running versions of {service}": _listed(running),
+    }
 
 
 def runs(side: Side, service: str) -> int:

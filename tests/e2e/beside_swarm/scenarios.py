@@ -19,6 +19,7 @@ from tests.support.waiting import wait_for
 _SETUP_SECONDS = 180
 _REACTION_SECONDS = 35
 """Swarm replaces a lost node's tasks after up to 22 s, and pyswarm's grace period ends after 23 s."""
+_REPLICAS = 6
 _IDLE = "trap 'exit 0' TERM; sleep 9999 & wait"
 
 
@@ -119,31 +120,33 @@ def prunes(both: Both) -> Iterator[Event]:
 
 
 def renewed_logins(both: Both) -> Iterator[Event]:
-    """`paused` has two good replicas and a broken one, `updated` has a version to roll back to, and `job` has run."""
+    """`paused` has one broken replica, `updated` has a version to roll back to, and `job` has run."""
     for side in both:
         _log_in(side, "first")
         flags = "--with-registry-auth --container-label version=1"
-        side.create("paused", f"{flags} --replicas 3 --restart-condition none", f'[ "$BROKEN" ] && exit 1; {_IDLE}')
+        side.create(
+            "paused", f"{flags} --replicas {_REPLICAS} --restart-condition none", f'[ "$BROKEN" ] && exit 1; {_IDLE}'
+        )
         side.create("updated", flags, _IDLE)
         mount, script = facts.counting(side, "job")
         side.create("job", f"{flags} --mode replicated-job {mount}", script)
-        _wait_running(side, "paused", 3)
+        _wait_running(side, "paused", _REPLICAS)
         _wait_running(side, "updated", 1)
         # Without the delay, Swarm may replace the next task before it hears of the failure.
         side.update(
             "paused", "--container-label-add version=2 --env-add BROKEN=1 --update-delay 9s --update-monitor 1m"
         )
         side.update("updated", "--container-label-add version=2")
-    yield Event("an update fails", _versions_and_runs, reaction=20)
+    yield Event("an update fails", _after_logins, reaction=20)
     for password in ("second", "third", "fourth"):
         for side in both:
             _log_in(side, password)
             for service in side.services:
                 side.update(service, "--with-registry-auth")
         time.sleep(10)
-    yield Event("logins are renewed", _versions_and_runs, reaction=10)
+    yield Event("logins are renewed", _after_logins, reaction=10)
     both.docker("service rollback --detach updated")
-    yield Event("a rollback after new logins", lambda side: _about("updated", facts.of_versions(side)), reaction=10)
+    yield Event("a rollback after new logins", lambda side: facts.of_versions(side, "updated"), reaction=10)
 
 
 def other_ip_version(both: Both) -> Iterator[Event]:
@@ -224,12 +227,16 @@ def _log_in(side: Side, password: str) -> None:
     file.write_text(json.dumps({"auths": {REGISTRY: login}}))
 
 
-def _versions_and_runs(side: Side) -> Facts:
-    return facts.of_versions(side) | {"runs of job": str(facts.runs(side, "job"))}
-
-
-def _about(service: str, found: Facts) -> Facts:
-    return {topic: value for topic, value in found.items() if topic.endswith(f" of {service}")}
+def _after_logins(side: Side) -> Facts:
+    """Return the facts of `renewed_logins`. How many good replicas a side loses is a matter of chance."""
+    has_all = len(side.containers("paused")) == _REPLICAS - 1
+    return {
+        **facts.of_update(side, "paused"),
+        "good replicas of paused": "all remain" if has_all else "some are lost",
+        **facts.of_update(side, "updated"),
+        **facts.of_versions(side, "updated"),
+        "runs of job": str(facts.runs(side, "job")),
+    }
 
 
 def _networks(side: Side) -> Facts:

@@ -1,5 +1,6 @@
 """Both sides meet the same events. What clients and operators notice differs exactly as the manual says."""
 
+import inspect
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -29,6 +30,11 @@ def test_pyswarm_differs_from_swarm_exactly_as_the_manual_says(scenario: Scenari
                 side.remember_containers()
     if problems:
         pytest.fail("\n".join(problems), pytrace=False)
+
+
+def test_each_event_of_the_manual_is_in_a_scenario() -> None:
+    source = "".join(inspect.getsource(scenario.events) for scenario in SCENARIOS)
+    assert [name for row in read_rows(EVENTS) for name in row.subjects if f'"{name}"' not in source] == []
 
 
 def _outcome(both: Both, event: Event) -> list[Comparison]:

@@ -8,7 +8,7 @@ from manager.control.logins import changes_no_setting
 from manager.queries.logins import login_of, with_login
 from manager.queries.teams import keeps_credentials
 from pyswarm.daemon.http.request import node_of
-from pyswarm.daemon.wire.registry_auth import HEADER, checked_credentials
+from pyswarm.daemon.wire.registry_auth import HEADER, checked_credentials, has_login
 
 
 def with_credentials(spec: ServiceSpec, request: web.Request, current: Service | None = None) -> ServiceSpec:
@@ -31,6 +31,17 @@ def with_credentials(spec: ServiceSpec, request: web.Request, current: Service |
         if keeps_credentials(node_of(request).view(), spec, former):
             credentials = login_of(former)
     return spec if credentials == login_of(spec) else with_login(spec, credentials)
+
+
+def login_warnings(request: web.Request, current: Service) -> list[str]:
+    """Return a warning if the request replaces the service's login by none, as a timer of the wrong user would."""
+    login = request.headers.get(HEADER, "")
+    if not login or has_login(login) or not has_login(login_of(current.spec)):
+        return []
+    return [
+        f"this client has no login for the image's registry, so {current.spec.name} has lost its stored one: if the "
+        "image is private, run `docker login` as this user, and repeat the command"
+    ]
 
 
 def only_repeats_login(spec: ServiceSpec, request: web.Request, current: Service) -> bool:

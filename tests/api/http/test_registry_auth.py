@@ -118,3 +118,11 @@ async def test_only_an_update_without_a_login_resumes_a_paused_update(session, m
     assert (await update(session, manager, "busybox", header))[0] == 200
     async with session.get(f"{BASE}/services/web") as response:
         assert (await response.json()).get("UpdateStatus", {}).get("State") == state
+
+
+@pytest.mark.parametrize("empty", [{}, {"serveraddress": "registry.test", "username": ""}])
+async def test_client_without_a_login_is_warned_once_that_it_has_removed_the_stored_one(session, manager, empty):
+    header = base64.urlsafe_b64encode(json.dumps(empty).encode()).decode()
+    _, response = await update(session, manager, "busybox", header)
+    assert "web has lost its stored one" in response["Warnings"][0]
+    assert await update(session, manager, "busybox", header) == (200, {"Warnings": None})

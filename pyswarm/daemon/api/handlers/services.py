@@ -30,7 +30,7 @@ from pyswarm.daemon.api.author import author
 from pyswarm.daemon.api.handlers.hazards import data_warnings
 from pyswarm.daemon.api.host_addresses import with_host_addresses
 from pyswarm.daemon.api.own_fields import with_no_new_privileges, with_own_fields
-from pyswarm.daemon.api.registry_auth import only_repeats_login, with_credentials
+from pyswarm.daemon.api.registry_auth import login_warnings, only_repeats_login, with_credentials
 from pyswarm.daemon.api.sidecar_view import with_main_counts
 from pyswarm.daemon.http.audit import log_change
 from pyswarm.daemon.http.errors import rpc
@@ -119,6 +119,7 @@ async def update(request: web.Request) -> web.Response:
         service = await rpc(cluster.update_service(current.id, wanted, spec, author(request), _is_with_stack(request)))
         log_change(request, current.spec.name, "update")
         warnings += warnings_about(request, spec, current, service)
+        warnings += login_warnings(request, current)
     return json_response(api.Warnings(Warnings=warnings or None))
 
 

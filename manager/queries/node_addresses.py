@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Sequence
+from ipaddress import ip_address, ip_network
 
 from core.errors import FailedPrecondition
 from core.model import Node, NodeState, Role
@@ -55,12 +56,20 @@ def check_joining(view: View, data_path: str, of_host: Sequence[str]) -> None:
         raise FailedPrecondition(
             f"this node cannot join: it could not reach the manager at {addr}. {_remedy(addr, ())}"
         )
-    for node in managers:
-        if data_path == data_path_of(node) and data_path not in of_host:
+    for node in view.nodes() if data_path not in of_host else ():
+        if node.status.state is NodeState.READY and _is_own_address(node, data_path):
             raise FailedPrecondition(
-                f"this node cannot join: {data_path} is the address of the manager {hostname_of(node)}. "
-                "--advertise-addr and --data-path-addr take an address of the joining node itself"
+                f"this node cannot join: {data_path} is the address of the {node.role.name.lower()} "
+                f"{hostname_of(node)}. --advertise-addr and --data-path-addr take an address of the joining node itself"
             )
+
+
+def _is_own_address(node: Node, address: str) -> bool:
+    """Return false for a worker's address outside its subnets. That is a NAT's, which several workers may share."""
+    if address != data_path_of(node):
+        return False
+    subnets = node.description.host_subnets if node.description is not None else ()
+    return node.role is Role.MANAGER or any(ip_address(address) in ip_network(subnet) for subnet in subnets)
 
 
 def _remedy(usual: str, of_host: Sequence[str]) -> str:

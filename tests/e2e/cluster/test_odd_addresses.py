@@ -21,16 +21,15 @@ def hosts() -> Iterator[Cluster]:
         yield made
 
 
-@pytest.mark.parametrize("wrong", ["[fd00:7::3]", "127.0.0.1", "manager"])
+@pytest.mark.parametrize("wrong", ["[fd00:7::3]", "127.0.0.1", "docker0", "m1", "w1"])
 def test_join_with_an_unsuitable_address_is_refused_and_leaves_nothing(hosts: Cluster, wrong: str) -> None:
     manager = hosts.host("m1").address
-    flags = ("--token", hosts.token("worker"), "--advertise-addr", manager if wrong == "manager" else wrong)
+    given = hosts.host(wrong).address if wrong in ("m1", "w1") else wrong
+    flags = ("--token", hosts.token("worker"), "--advertise-addr", given)
     hosts.start_daemons("w2")
     output = " ".join(hosts.pyswarm("w2", "join", *flags, manager, check=False).split())
-    advice = (
-        "is the address of the manager m1" if wrong == "manager" else f"--advertise-addr {hosts.host('w2').address}"
-    )
-    assert advice in output
+    causes = {"m1": "address of the manager m1", "w1": "address of the worker w1", "docker0": "address of docker0"}
+    assert causes.get(wrong, f"--advertise-addr {hosts.host('w2').address}") in output
     assert len(hosts.api("m1").get("/nodes")) == 2
     assert hosts.api("w2").get("/info")["Swarm"]["LocalNodeState"] == "inactive"
 

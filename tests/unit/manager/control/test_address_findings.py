@@ -99,3 +99,10 @@ def test_join_that_cannot_work_is_refused(members, is_encrypted: bool, data_path
 )
 def test_join_that_works_at_least_in_part_is_accepted(members, is_encrypted: bool, data_path: str, of_host):
     check_joining(with_addresses(*members, is_encrypted=is_encrypted).store, data_path, of_host)
+
+
+def test_join_with_the_own_address_of_a_worker_is_refused():
+    cluster = with_addresses(*IPV4)
+    cluster.change_node("c", description=replace(cluster.node("c").description, host_subnets=("192.0.2.0/24",)))
+    with pytest.raises(FailedPrecondition, match="is the address of the worker c"):
+        check_joining(cluster.store, "192.0.2.3", ["192.0.2.9"])

@@ -20,7 +20,7 @@ from manager.queries import paths
 from manager.queries.bindings import policy_of, users_of
 from manager.queries.encryption import uses_encrypted_network
 from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind, about, whole_seconds
-from manager.queries.impairments import hang_of
+from manager.queries.impairments import hang_of, reaches_nobody
 from manager.queries.ingress_network import ingress_bindings
 from manager.queries.node_addresses import data_path_of, encrypts_all, mismatch, usual_address
 from manager.queries.nodes import KEPT_RETURNS, hostname_of, is_silent, remedy_while_down, reports_engine_error
@@ -97,6 +97,8 @@ def _of_node(view: View, node: Node, successor: Node | None, now: int) -> Iterat
         code = _CODES.get(report.code, Code.HOST)
         if code in (Code.MTU, Code.PACKET_LOSS):
             continue  # the cluster has one finding for all links
+        if code is Code.DATA_PATH and report.ids and all(reaches_nobody(view.node(key)) for key in report.ids):
+            continue  # the fault is theirs, and they report it
         severity = Severity.ERROR if code in (Code.DATA_PATH, Code.IMPAIRED) else Severity.WARNING
         yield Finding(code, severity, report.message, _JOURNAL if code is Code.DAEMON else "")
 

@@ -92,3 +92,12 @@ def test_managers_that_endanger_the_quorum_are_findings(reachable, expected):
     states = (Reachability.REACHABLE if is_up else Reachability.UNREACHABLE for is_up in reachable)
     nodes = [replace(make_node(str(n)), manager=ManagerStatus(reachability=state)) for n, state in enumerate(states)]
     assert [(item.subject.kind, item.message) for item in of_managers(nodes)] == expected
+
+
+def test_partners_of_a_node_that_reaches_nobody_are_not_blamed():
+    cluster = VolumeCluster()
+    for name in "ac":
+        report(cluster, name, NodeReport(ReportCode.DATA_PATH, "open the port", ("b",)))
+    assert [item.subject.name for item in of_objects(cluster.store, cluster.now)] == ["a", "c"]
+    report(cluster, "b", NodeReport(ReportCode.DATA_PATH, "open the port"))
+    assert [item.subject.name for item in of_objects(cluster.store, cluster.now)] == ["b"]

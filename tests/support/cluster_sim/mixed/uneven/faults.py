@@ -139,6 +139,10 @@ class UnevenFaults(Faults):
         own = (fault for fault in self._faults if fault.node_id == node_id and not isinstance(fault, _Refusal))
         return any(fault.known_at >= since for fault in own)
 
+    def keep_nodes_out(self) -> bool:
+        """Return whether the leader's clock keeps sound nodes from connecting."""
+        return any(isinstance(fault, _Refusal) and fault.end >= self._world.now for fault in self._faults)
+
     def had_silence(self, since: int) -> bool:
         return any(fault.known_at >= since for fault in self._faults if fault.cuts_off or isinstance(fault, _Refusal))
 

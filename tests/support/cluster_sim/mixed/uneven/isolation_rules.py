@@ -88,6 +88,8 @@ class IsolationRules:
 
     def _waiting_tasks(self) -> Iterator[tuple[str, str, str]]:
         """Yield the node, the name and the service of each task that should start on a sound node."""
+        if self._faults.keep_nodes_out():
+            return  # their grace period goes on, in which new tasks wait for their last servers
         for agent in self._world.sessions.values():
             if self._faults.affect(agent.id):
                 continue

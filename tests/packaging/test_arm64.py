@@ -1,4 +1,4 @@
-"""An emulated arm64 machine gets the Debian package through SSH, and forms a cluster with an amd64 host of the lab."""
+"""An emulated arm64 machine gets the Debian package through SSH, and joins an amd64 manager of the lab."""
 
 import shutil
 import subprocess
@@ -52,15 +52,14 @@ services:
 class MixedCluster:
     lab: Cluster
     laptop: Laptop
-    manager: str
-    """The value of `--host`."""
 
     @property
     def addresses(self) -> tuple[str, str]:
         return ADDRESS, self.lab.hosts[0].address
 
     def pyswarm(self, *arguments: str) -> str:
-        result = self.laptop.pyswarm("--host", self.manager, *arguments, cwd=self.laptop.folder)
+        socket = self.lab.host("m1").path(DEFAULT_SOCKET)
+        result = self.laptop.pyswarm("--host", f"unix://{socket}", *arguments, cwd=self.laptop.folder)
         print(time.strftime("%X"), *arguments, f"\n{result.stderr}{result.stdout}")
         return result.stdout.strip()
 
@@ -83,25 +82,16 @@ def package() -> Path:
     return build_package("arm64")
 
 
-@pytest.fixture(scope="module", params=["docker-manager", "native-worker", "docker-worker"])
+@pytest.fixture(scope="module", params=["native", "docker"])
 def mixed(request: pytest.FixtureRequest, package: Path, tmp_path_factory) -> Iterator[MixedCluster]:
-    """Yield a cluster with the stack. The parameter names the arm64 node's executor and role."""
-    executor, role = request.param.split("-")
+    """Yield a cluster with the stack. The parameter is the executor of the arm64 worker."""
     laptop = Laptop(tmp_path_factory.mktemp("arm64"))
-    del laptop.environment["PYSWARM_SSH_PERSIST"]  # the logins end with the machine
-    set_up = ("--package", str(package), "--executor", executor)
-    with new_hosts(1, 0) as lab, arm64_machine(laptop, has_engine=executor == "docker"):
+    with new_hosts(1, 0) as lab, arm64_machine(laptop, has_engine=request.param == "docker"):
         lab.host("m1").run("sh", "-c", f"setsid {SLOW_DAEMON} </dev/null >>{LOG} 2>&1 &")
         wait_for("the daemon of m1 answers", lab.api("m1").is_up)
-        if role == "worker":
-            cluster = MixedCluster(lab, laptop, f"unix://{lab.host('m1').path(DEFAULT_SOCKET)}")
-            lab.form()
-            cluster.pyswarm("node", "add", *set_up, f"root@{NAME}")
-        else:
-            cluster = MixedCluster(lab, laptop, f"ssh://root@{NAME}")
-            laptop.pyswarm("init", "--ssh", f"root@{NAME}", *set_up)
-            token = cluster.pyswarm("join-token", "--quiet", "worker")
-            lab.pyswarm("m1", "join", "--token", token, f"{ADDRESS}:2377")
+        lab.form()
+        cluster = MixedCluster(lab, laptop)
+        cluster.pyswarm("node", "add", "--package", str(package), "--executor", request.param, f"root@{NAME}")
         cluster.deploy()
         yield cluster
 

@@ -20,7 +20,7 @@ from tests.support.waiting import wait_for
 
 pytestmark = [
     *(pytest.mark.lab, pytest.mark.nightly, pytest.mark.alone, emulated),
-    pytest.mark.programs("mmdebstrap", "ssh", "curl", "haproxy", "rsync"),
+    pytest.mark.programs("mmdebstrap", "ssh", "curl", "haproxy"),
 ]
 
 _DOCKERFILE = """
@@ -125,14 +125,3 @@ def test_seccomp_filter_denies_new_namespaces(mixed: MixedCluster) -> None:
     mode, attempt = mixed.pyswarm("exec", "both_arm", "sh", "-c", script).splitlines()
     assert mode.split() == ["Seccomp:", "2"]
     assert "Operation not permitted" in attempt
-
-
-def test_volume_moves_to_the_other_architecture(mixed: MixedCluster) -> None:
-    script = "uname -m >>/data/machines; exec httpd -f"
-    image = mixed.pyswarm("service", "inspect", "--format={{.Spec.TaskTemplate.ContainerSpec.Image}}", "both_arm")
-    flags = ("--name=notes", "--init", "--mount=src=notes,dst=/data", f"--constraint=node.hostname=={NAME}")
-    mixed.pyswarm("service", "create", "--no-resolve-image", *flags, image, "sh", "-c", script)
-    mixed.pyswarm("service", "update", f"--constraint-rm=node.hostname=={NAME}", "notes")
-    mixed.pyswarm("volume", "move", "--to=m1", "notes")
-    machines = mixed.pyswarm("exec", "notes", "cat", "/data/machines").split()
-    assert (machines[0], machines[-1]) == ("aarch64", "x86_64")

@@ -60,12 +60,9 @@ class Judge:
     def verdicts(self, threads: int = 1) -> Verdicts:
         """Return the verdict on each case."""
         cases = [case for sample in samples(self._create_used()) for case in cases_of(sample)]
-        queues: dict[str, list[Case]] = defaultdict(list)
-        for number, case in enumerate(cases):
-            queues[_claim_of(case) or str(number)].append(case)
-        self._judge_all(queues.pop(_WHOLE_CLUSTER))
-        with ThreadPoolExecutor(threads) as pool:
-            list(pool.map(self._judge_all, sorted(queues.values(), key=len, reverse=True)))
+        self._judge_in_queues(cases, threads)
+        # Swarm sometimes places a sound task late, so a wait counts only if it happens twice.
+        self._judge_in_queues([case for case in cases if self._found[case.field, case.value] is Verdict.WAITS], threads)
         verdicts: Verdicts = {}
         for case in cases:
             verdicts.setdefault(case.field, {})[case.value] = self._found[case.field, case.value].value
@@ -78,6 +75,14 @@ class Judge:
             config=self._api.post("/configs/create", stored)["ID"],
             network=self._api.post("/networks/create", {"Name": USED, "Driver": "overlay"})["Id"],
         )
+
+    def _judge_in_queues(self, cases: list[Case], threads: int) -> None:
+        queues: dict[str, list[Case]] = defaultdict(list)
+        for number, case in enumerate(cases):
+            queues[_claim_of(case) or str(number)].append(case)
+        self._judge_all(queues.pop(_WHOLE_CLUSTER, []))
+        with ThreadPoolExecutor(threads) as pool:
+            list(pool.map(self._judge_all, sorted(queues.values(), key=len, reverse=True)))
 
     def _judge_all(self, cases: list[Case]) -> None:
         for case in cases:

@@ -136,7 +136,7 @@ def first_connections(cluster: Cluster, *changes: Callable[[], object]) -> set[s
 
 def test_remains_of_an_earlier_cluster_are_removed(back: Cluster) -> None:
     def remains() -> list[str]:
-        return [line for line in state(back.host("w1")) if any(name in line for name in ("old", "gone", "probe"))]
+        return [line for line in state(back.host("w1")) if any(name in line for name in ("old", "gone", "pvxprobe"))]
 
     wait_for("the remains are removed", lambda: not remains())
 

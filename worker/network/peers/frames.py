@@ -88,7 +88,7 @@ def response_table(devices: Iterable[Device], ended: int) -> Table:
     hooks = {}
     chains = {}
     for device in devices:
-        chain = f"from_{device.number}"
+        chain = f"from_{device.name}"
         # The fast path runs first, so most packets of containers never get here.
         hooks[chain] = f'type filter hook ingress device "{device.name}" priority 10;'
         fields = f"@nh,0,8 set {Kind.RESPONSE:#x} @nh,8,16 set {device.mtu} @nh,24,{_MASK_BITS} set {ended:#x}"

@@ -21,6 +21,7 @@ class Responder:
         self._tables = FilterTables(nftables)
 
     def apply(self, devices: tuple[Device, ...], ended: int) -> None:
+        self._tables.check()  # the kernel removes the chain of a removed device, or its hook
         try:
             self._tables.apply([response_table(devices, ended)])
             self.works = True

@@ -17,7 +17,7 @@ from pyswarm.cli.secrets_configs.show import one, several
 from pyswarm.client.connection import ApiPath, Client, files_path, path_to
 from pyswarm.client.hazards import check_change
 from pyswarm.common import api
-from pyswarm.common.references import LIST_KEY, NAME_KEY
+from pyswarm.common.references import ID_KEY, LIST_KEY, NAME_KEY
 
 _STDIN = "-"
 _MAX_READ = 1000 << 10
@@ -88,24 +88,19 @@ def _remove(noun: str) -> Command:
     @several(noun)
     @click.pass_obj
     def remove(client: Client, references: tuple[str, ...]) -> None:
-        before = client.get(files_path(noun))
-        try:
-            remove_each(client, files_path(noun), references)
-        finally:
-            print_warnings(_lost_rollbacks(client, noun, before))
+        remove_each(client, files_path(noun), references)
+        print_warnings(_lost_rollbacks(client, noun, references))
 
     return remove
 
 
-def _lost_rollbacks(client: Client, noun: str, before: Sequence[api.Secret]) -> Iterator[str]:
-    """Yield a warning for each service whose previous spec needs one of `before` that is now gone."""
-    removed = {item["Spec"]["Name"] for item in before} - {
-        item["Spec"]["Name"] for item in client.get(files_path(noun))
-    }
-    for service in client.get(ApiPath[list[api.Service]]("/services")) if removed else ():
+def _lost_rollbacks(client: Client, noun: str, removed: Sequence[str]) -> Iterator[str]:
+    """Yield a warning for each service whose previous spec needs one of the `removed` names or ids."""
+    for service in client.get(ApiPath[list[api.Service]]("/services")):
         previous = service.get("PreviousSpec")
         used = previous["TaskTemplate"]["ContainerSpec"].get(LIST_KEY[noun]) if previous else None
-        for name in sorted(removed & {reference[NAME_KEY[noun]] for reference in used or ()}):
+        lost = (item for item in used or () if item[NAME_KEY[noun]] in removed or item[ID_KEY[noun]] in removed)
+        for name in sorted({item[NAME_KEY[noun]] for item in lost}):
             yield f"`service rollback {service['Spec']['Name']}` no longer works, because it needs the {noun} {name}"
 
 

@@ -70,7 +70,7 @@ async def test_peers_with_a_wrong_certificate_are_refused(cluster: Relays, wrong
         "foreign root": lambda: foreign(issuer, "node3"),
         "other cluster": lambda: issuer.credentials("node3", cluster_id="another").bundle,
         "expired": lambda: issuer.credentials("node3", now=time.time_ns() - 3 * DAY).bundle,
-        "not yet valid": lambda: issuer.credentials("node3", now=time.time_ns() + 3 * DAY).bundle,
+        "not yet valid": lambda: issuer.credentials("node3", now=time.time_ns() + 3 * DAY, with_start_date=True).bundle,
         "unknown node": lambda: issuer.credentials("node4").bundle,
     }[wrong]()
     assert not await served(cluster, shown, server)

@@ -53,7 +53,7 @@ RUNS = {
     "store": "store",
     "changes": "changes",
     "networks": "networks --rounds 3 --only tasks --only published --only names",
-    "lost_node": "lost_node",
+    "lost_node": "lost_node --rounds 2",
     "relay": "relay --seconds 2",
     "raft": "raft --rounds 3 --seconds 2 --kills 10 --only one_client --only many_clients --only fail_over",
     "volumes": "volumes --link 1000",

@@ -190,10 +190,14 @@ def test_node_behind_a_nat_is_reachable_after_a_rotation_and_five_idle_minutes(
         inward.wait()
         outward.wait()
     print(f"longest gaps: {inward.longest_gap(firsts[0]):.2f} s, {outward.longest_gap(firsts[1]):.2f} s")
-    time.sleep(30)  # until the responses to the last packets have been sent
-    with captured(one.host) as capture:
-        time.sleep(IDLE)
-    assert one.ask(hidden.id) == other.ask(hidden.id) == {hidden.id}
+    with ExitStack() as stalls:
+        for host in cluster.hosts:
+            stalls.enter_context(host.stalled())  # or the daemons' probes would keep the NAT open
+        time.sleep(30)  # until the responses to the last packets have been sent
+        with captured(one.host) as capture:
+            time.sleep(IDLE)
+        assert one.ask(hidden.id) == other.ask(hidden.id) == {hidden.id}
+    cluster.wait_ready(len(cluster.hosts))
     senders = {socket.inet_ntoa(frame[26:30]) for frame in capture.to_port(PORT)}
     assert senders == {hidden.host.address}, "idle peers without a NAT send nothing"
 

@@ -34,7 +34,7 @@ class RootCA:
 
 @dataclass(frozen=True, slots=True)
 class ClusterTime:
-    """What the leaders have recorded about their clocks. See `manager.server.timekeeping`."""
+    """The recorded steps and cold starts of the leaders' clocks. See `manager.server.timekeeping`."""
 
     offset: int = 0
     """The sum (ns) of all steps: the cluster's time minus the leader's steady clock."""

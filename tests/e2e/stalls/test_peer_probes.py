@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from core.ports import MANAGER_PORT
 from pyswarm.tools.dev import Host
 from tests.e2e.unattended.cluster_actions import status
 from tests.support.lab.cluster import LONG_HEARTBEAT, Cluster, new_hosts
@@ -119,6 +120,16 @@ def test_clients_follow_lost_nodes_and_ended_tasks_without_a_leader(shop: Shop) 
     m1.poweron()
     shop.cluster.start_daemons("m1")
     wait_for_servers(w1, "m1", "w1", "w2")
+
+
+def test_node_that_is_cut_off_from_the_leader_drops_the_tasks_that_the_leader_removes(shop: Shop) -> None:
+    cluster = shop.cluster
+    m1, w1, w2 = cluster.hosts
+    with dropping([m1], f"ip saddr {w1.address} tcp dport {MANAGER_PORT}"):
+        constraint = "--constraint-add=node.hostname!=w2"
+        cluster.pyswarm("m1", "service", "update", "-d", constraint, "shop_web")
+        wait_for("the task on w2 stops", lambda: not container_of(w2, "web"), 120)
+        wait_for_servers(w1, "m1", "w1")
 
 
 def test_node_whose_daemon_is_stalled_keeps_its_clients(shop: Shop) -> None:

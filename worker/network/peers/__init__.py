@@ -1,7 +1,7 @@
 """Finds out which tasks on other nodes this node can use. It needs no manager for this.
 
 A node sends probes through its networks. The packet filter of the other node sends them back, so a stalled daemon
-beside working containers still responds. The response also names the tasks that have ended there (`frames.py`).
+beside working containers still responds. The response also shows which tasks the node has (`frames.py`).
 
 `tracker.py` chooses the probes and keeps their results. They have two uses:
 

@@ -16,7 +16,7 @@ from worker.network.peers import frames
 from worker.network.peers.data_path import DataPath, judge, judge_encrypted
 from worker.network.peers.frames import Device, Frame, Kind
 from worker.network.peers.responder import Responder
-from worker.network.peers.steering import Unusable, alternatives
+from worker.network.peers.steering import Unusable, alternatives, tasks_on
 from worker.network.peers.tracker import Path, Peers, Target
 from worker.network.plan import device_name
 from worker.network.state import KnownNetwork, Networks
@@ -54,6 +54,11 @@ class Prober:
         """Like `unusable`, for the tasks on this node that have an alternative."""
         self._ended: Unusable = frozenset()
         """Those of `_own_tasks` that have ended."""
+        self._task_ids: frozenset[str] = frozenset()
+        """All tasks on this node. A node without a leader may know of alternatives that are gone."""
+        self._live_ids: frozenset[str] | None = None
+        """Those of `_task_ids` that had not ended at the start of the round."""
+        self._mask = frames.ANY_TASK
         self._devices: dict[str, Device] = {}
         """By network id."""
         self._tokens: Mapping[Path, bytes] = {}
@@ -75,6 +80,7 @@ class Prober:
         self._tokens = {path: self._tokens.get(path) or os.urandom(frames.TOKEN_SIZE) for path in self._peers.targets}
         self._paths = {token: path for path, token in self._tokens.items()}
         self._own_tasks = [(key, task) for key, network in networks.items() for task in self._own_tasks_in(network)]
+        self._task_ids = tasks_on(networks, self._node_id)
         self._ended = self._find_ended()
         self.unusable = self._peers.unusable() | self._ended
         self._judge()
@@ -88,7 +94,7 @@ class Prober:
         async with self._responding:
             found = ((key, _device_of(key, self._devices.get(key))) for key in self._networks)
             self._devices = {key: device for key, device in found if device is not None}
-            wanted = tuple(self._devices.values()), frames.ended_mask(task_id for _, task_id in self._ended)
+            wanted = tuple(self._devices.values()), self._mask
             if wanted != self._responses:
                 self._responses = wanted
                 await asyncio.to_thread(self._responder.apply, *wanted)
@@ -98,6 +104,7 @@ class Prober:
         with closing(socket.socket(socket.AF_PACKET, kind, socket.htons(frames.ETHERTYPE))) as sock:
             while True:
                 await self._is_needed.wait()
+                self._update_mask()
                 await self.respond()
                 for target in self._peers.next_round():
                     self._send(sock, target)
@@ -105,6 +112,12 @@ class Prober:
                 await asyncio.sleep(period)
                 # The nominal time counts, so that a stall of this process causes no alarm.
                 self._finish_round(period, self._receive(sock))
+
+    def _update_mask(self) -> None:
+        """Update the mask in the responses. Doing this only once a round keeps it from delaying the starts of tasks."""
+        live_ids = frozenset(task_id for task_id in self._task_ids if not self._agent.has_ended(task_id))
+        if live_ids != self._live_ids:
+            self._live_ids, self._mask = live_ids, frames.task_mask(live_ids)
 
     def _finish_round(self, seconds: float, arrived: Mapping[Path, list[Frame]]) -> None:
         ended_before, self._ended = self._ended, self._find_ended()

@@ -19,11 +19,14 @@ class Responder:
         self.works = True
         """The first value is a guess, which is right for most kernels."""
         self._tables = FilterTables(nftables)
+        self._devices: tuple[Device, ...] = ()
 
-    def apply(self, devices: tuple[Device, ...], ended: int) -> None:
-        self._tables.check()  # the kernel removes the chain of a removed device, or its hook
+    def apply(self, devices: tuple[Device, ...], tasks: int) -> None:
+        if devices != self._devices:
+            self._tables.check()  # the kernel removes the chain of a removed device, or its hook
+        self._devices = devices
         try:
-            self._tables.apply([response_table(devices, ended)])
+            self._tables.apply([response_table(devices, tasks)])
             self.works = True
         except FailedPrecondition as error:
             log.warning("this node does not respond to probes", reason=error.message)

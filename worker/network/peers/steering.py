@@ -7,7 +7,7 @@ from core.model.network import NetworkPeer
 from worker.network.state import KnownNetwork, Networks
 
 Unusable = frozenset[tuple[str, str]]
-"""The network's id and the task's id for each task that this node does not reach, or that has ended."""
+"""The network's id and the task's id for each task that this node does not reach, or that is gone."""
 
 
 def alternatives(network: KnownNetwork) -> Iterator[Sequence[NetworkPeer]]:
@@ -20,6 +20,11 @@ def alternatives(network: KnownNetwork) -> Iterator[Sequence[NetworkPeer]]:
         if peer.service_id and (network.settings.ingress or peer.serving or peer.serves_old_clients):
             groups.setdefault((peer.service_id, peer.serves_old_clients), []).append(peer)
     return (group for group in groups.values() if len(group) > 1)
+
+
+def tasks_on(networks: Networks, node_id: str) -> frozenset[str]:
+    peers = (peer for network in networks.values() for peer in network.peers.values())
+    return frozenset(peer.task_id for peer in peers if peer.node_id == node_id and peer.service_id)
 
 
 def avoiding(networks: Networks, unusable: Unusable) -> Networks:

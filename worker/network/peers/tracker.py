@@ -6,7 +6,7 @@ from itertools import islice
 from typing import NamedTuple
 
 from core.model.network import NetworkPeer, node_mac_address
-from worker.network.peers.frames import Frame, Kind, ended_mask
+from worker.network.peers.frames import Frame, Kind, includes
 from worker.network.peers.link import FAST_PERIOD, PERIOD, Link
 from worker.network.peers.steering import Unusable, alternatives
 from worker.network.plan import mac_of
@@ -58,8 +58,10 @@ class Peers:
         """The nodes with a link in doubt."""
         self._delays: dict[Path, float] = {}
         """The seconds until the first probes of new encrypted paths."""
-        self._ended: dict[str, int] = {}
-        """The last `ended_mask` of each node."""
+        self._has_task: dict[str, bool] = {}
+        """Whether a task's node still has the task, by task id. Tasks about which nothing is known are missing."""
+        self._masks: dict[str, int] = {}
+        """The last `task_mask` of each node, as long as reading it again would change nothing."""
         self._round: list[Path] = []
         self._has_leader = True
 
@@ -80,7 +82,9 @@ class Peers:
         nodes = dict.fromkeys((*self._nodes, *self._paths))
         self._nodes = deque(node_id for node_id in nodes if node_id in self._paths)
         self._doubtful &= self._paths.keys()
-        self._ended = {node_id: mask for node_id, mask in self._ended.items() if node_id in self._paths}
+        task_ids = {task_id for target in self.targets.values() for task_id in target.task_ids}
+        self._has_task = {task_id: self._has_task[task_id] for task_id in task_ids & self._has_task.keys()}
+        self._masks = {}
 
     @property
     def period(self) -> float:
@@ -102,7 +106,8 @@ class Peers:
     def finish_round(self, seconds: float, arrived: Mapping[Path, Sequence[Frame]], has_leader: bool = True) -> bool:
         """Record the frames that have arrived within `seconds`. Return whether `unusable` may have changed."""
         self._delays = {path: left - seconds for path, left in self._delays.items() if left > seconds}
-        self._has_leader = has_leader
+        if has_leader != self._has_leader:
+            self._has_leader, self._masks = has_leader, {}
         has_changed = False
         self._doubtful = set()
         for path in filter(self.links.__contains__, self._round):
@@ -113,22 +118,29 @@ class Peers:
             if link.is_in_doubt:
                 self._doubtful.add(path.node_id)
             has_changed |= link.is_reachable != before.is_reachable
-            has_changed |= self._record_ended(path.node_id, frames)
+            has_changed |= self._record_tasks(path.node_id, frames)
         return has_changed
 
-    def _record_ended(self, node_id: str, frames: Sequence[Frame]) -> bool:
-        before = self._ended.get(node_id, 0)
-        responses = [frame for frame in frames if frame.kind is Kind.RESPONSE]
-        self._ended[node_id] = responses[-1].ended if responses else before
-        return self._ended[node_id] != before
+    def _record_tasks(self, node_id: str, frames: Sequence[Frame]) -> bool:
+        """Record which tasks the node's response includes. Return whether this may have changed."""
+        masks = [frame.tasks for frame in frames if frame.kind is Kind.RESPONSE]
+        if not masks or masks[-1] == self._masks.get(node_id):
+            return False
+        mask = self._masks[node_id] = masks[-1]
+        for path in self._paths[node_id]:
+            for task_id in self.targets[path].task_ids:
+                is_included = includes(mask, task_id)
+                # A leader may tell this node of a new task before the task's own node shows it.
+                if is_included or task_id in self._has_task or not self._has_leader:
+                    self._has_task[task_id] = is_included
+        return True
 
     def unusable(self) -> Unusable:
         found = set()
         for path, target in self.targets.items():
             is_reachable = self.links[path].is_reachable
-            ended = self._ended.get(path.node_id, 0)
             for task_id in target.task_ids:
-                if not is_reachable or (ended and ended & ended_mask([task_id])):
+                if not is_reachable or not self._has_task.get(task_id, True):
                     found.add((path.network_id, task_id))
         return frozenset(found)
 
@@ -158,4 +170,6 @@ def _own_mac(network: KnownNetwork, node_id: str) -> str:
     """Return an address to which other nodes can respond; empty if this node has none in the network."""
     if network.settings.ingress:
         return node_mac_address(node_id)
-    return next((mac_of(peer) for peer in network.peers.values() if peer.node_id == node_id), "")
+    own = [peer for peer in network.peers.values() if peer.node_id == node_id]
+    # Other nodes may not know a task that has not started.
+    return mac_of(max(own, key=lambda peer: peer.serving)) if own else ""

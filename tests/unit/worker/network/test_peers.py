@@ -1,6 +1,6 @@
 """Which tasks a node probes, and which get its clients, without a leader."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from dataclasses import replace
 
 import pytest
@@ -8,9 +8,10 @@ import pytest
 from core.model import NetworkPeer, NetworkService, NetworkSettings, Subnet
 from core.model.tunnels import Tunnel
 from worker.network.dns.zones import zones
-from worker.network.peers.frames import Frame, Kind, ended_mask, parse
-from worker.network.peers.steering import avoiding
+from worker.network.peers.frames import Frame, Kind, includes, parse, task_mask
+from worker.network.peers.steering import avoiding, tasks_on
 from worker.network.peers.tracker import HANDSHAKE_TIME, NODES_IN_A_ROUND, Path, Peers
+from worker.network.plan import mac_of
 from worker.network.rules import backends
 from worker.network.state import KnownNetwork
 
@@ -38,17 +39,17 @@ class Node:
         self.peers.follow(self.networks)
         self.probed: list[Path] = []
 
-    def run(self, seconds: float, lost: Collection = (), ended: Mapping[str, list[str]] | None = None) -> None:
-        """`lost` has the nodes or paths that do not respond. `ended` has task ids by node."""
+    def run(self, seconds: float, lost: Collection = (), gone: Collection[str] = (), has_leader: bool = False) -> None:
+        """`lost` has the nodes or paths that do not respond. `gone` has the tasks that their nodes do not have."""
         while seconds >= self.peers.period:
             period = self.peers.period
             arrived = {}
             for target in self.peers.next_round():
                 self.probed.append(target.path)
                 if target.path.node_id not in lost and target.path not in lost:
-                    mask = ended_mask((ended or {}).get(target.path.node_id, ()))
-                    arrived[target.path] = [Frame(Kind.RESPONSE, mtu=1450, ended=mask)]
-            self.peers.finish_round(period, arrived, has_leader=False)
+                    mask = task_mask(tasks_on(self.networks, target.path.node_id).difference(gone))
+                    arrived[target.path] = [Frame(Kind.RESPONSE, mtu=1450, tasks=mask)]
+            self.peers.finish_round(period, arrived, has_leader)
             seconds -= period
 
     def serving(self, service: str, name: str = "back") -> set[str]:
@@ -114,10 +115,40 @@ def test_broken_network_affects_no_other_network_of_the_node() -> None:
     assert (node.serving("web", "back"), node.serving("web", "front")) == ({"n1", "n2"}, {"n2"})
 
 
-def test_task_that_has_ended_loses_its_clients_and_its_neighbour_does_not() -> None:
+def test_task_that_is_gone_loses_its_clients_and_its_neighbour_does_not() -> None:
     node = Node(network("back", task("web", 1), task("web", 2), task("api", 1, 1), task("api", 2, 1)))
-    node.run(1, ended={"n1": ["web.1.0"]})
+    node.run(1, gone=["web.1.0"])
     assert (node.serving("web"), node.serving("api")) == ({"n2"}, {"n1", "n2"})
+
+
+def test_with_a_leader_a_task_is_gone_only_after_its_node_has_shown_it() -> None:
+    node = Node(network("back", task("web", 1), task("web", 2)))
+    node.run(5, gone=["web.1.0"], has_leader=True)
+    assert node.serving("web") == {"n1", "n2"}
+    node.run(1, has_leader=True)
+    node.peers.follow(node.networks)
+    node.run(1, gone=["web.1.0"], has_leader=True)
+    assert node.serving("web") == {"n2"}
+
+
+def test_task_that_its_node_has_never_shown_is_gone_once_the_leader_is() -> None:
+    node = Node(network("back", task("web", 1), task("web", 2)))
+    node.run(5, gone=["web.1.0"], has_leader=True)
+    node.run(1, gone=["web.1.0"])
+    assert node.serving("web") == {"n2"}
+
+
+def test_mask_of_many_tasks_includes_them_all_and_few_others() -> None:
+    own = [f"own-{number}" for number in range(100)]
+    mask = task_mask(own)
+    assert all(includes(mask, task_id) for task_id in own)
+    assert sum(includes(mask, f"other-{number}") for number in range(10_000)) < 150
+
+
+def test_probes_come_from_a_task_that_the_other_nodes_know() -> None:
+    new, known = replace(task("client", 0, 99), serving=False), task("api", 0, 1)
+    node = Node(network("back", new, known, task("web", 1), task("web", 2)))
+    assert {target.source for target in node.peers.targets.values()} == {mac_of(known)}
 
 
 def test_node_of_an_earlier_version_and_single_tasks_are_not_probed() -> None:
@@ -155,7 +186,7 @@ def test_encrypted_path_is_probed_only_after_its_handshake() -> None:
 
 
 def test_frames_of_earlier_versions_and_short_ones_are_ignored() -> None:
-    frame = Frame(Kind.RESPONSE, "02:77:00:00:00:01", b"12345678", True, 1450, ended_mask(["a"]))
+    frame = Frame(Kind.RESPONSE, "02:77:00:00:00:01", b"12345678", True, 1450, task_mask(["a"]))
     packed = frame.packed("02:77:00:00:00:02", 1450)
     assert (parse(packed), len(packed)) == (frame, 1464)
     assert parse(packed[:20]) is None

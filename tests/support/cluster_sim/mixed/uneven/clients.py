@@ -25,6 +25,8 @@ def choices_of(agent: UnevenAgent) -> Iterator[Choice]:
         if network.settings.ingress:
             yield _choice_of_port(agent, described, network)
             continue
+        if described.peers.keys().isdisjoint(agent.running):  # only containers use names and virtual IPs
+            continue
         for service_id in described.services:
             yield Choice(described.backends(service_id), network.backends(service_id))
 

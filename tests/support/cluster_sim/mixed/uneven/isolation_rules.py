@@ -119,11 +119,9 @@ class IsolationRules:
     def _is_known_loss(self, client: UnevenAgent, peer: NetworkPeer) -> bool:
         """Return whether the task does not serve the client, and the client's node can know that.
 
-        It cannot know of an exit beside a stalled daemon, or of the tasks that a leader replaces without telling it.
+        It cannot know of an exit beside a stalled daemon.
         """
-        world = self._world
-        other = world.agents[peer.node_id]
-        if not world.reaches(client, other):
+        other = self._world.agents[peer.node_id]
+        if not self._world.reaches(client, other):
             return True
-        is_uninformed = other.is_cut or (world.leader is not None and not client.connected)
-        return not is_uninformed and not self._serving_task(client, peer)
+        return not other.is_cut and not self._serving_task(client, peer)

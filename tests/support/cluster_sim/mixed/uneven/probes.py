@@ -8,8 +8,8 @@ from core.clock import SECOND
 from core.model import TaskState
 from core.ports import DATA_PATH_PORT
 from worker.network.peers.data_path import judge
-from worker.network.peers.frames import Frame, Kind, ended_mask
-from worker.network.peers.steering import Unusable, alternatives
+from worker.network.peers.frames import Frame, Kind, includes, task_mask
+from worker.network.peers.steering import Unusable, alternatives, tasks_on
 from worker.network.peers.tracker import Peers, Target
 from worker.network.plan import mac_of
 from worker.network.state import Networks
@@ -31,6 +31,7 @@ class Probes:
         self._networks: Networks = {}
         self._ended: Unusable = frozenset()
         """This node's own tasks that have an alternative, and have ended."""
+        self._mask = 0
         self._is_running = False
 
     def unusable(self) -> Unusable:
@@ -76,7 +77,8 @@ class Probes:
         return are_sound and not self.unusable() and all(map(self._is_sound, self._peers.targets.values()))
 
     def _is_sound(self, target: Target) -> bool:
-        return any(not frame.ended for frame in self._responses_of(target))
+        responses = self._responses_of(target)
+        return bool(responses) and all(includes(responses[-1].tasks, task_id) for task_id in target.task_ids)
 
     def _responses_of(self, target: Target) -> list[Frame]:
         other = self._world.agents[target.path.node_id]
@@ -87,13 +89,13 @@ class Probes:
         network = self._networks.get(target.path.network_id)
         if network is None or all(mac_of(peer) != target.source for peer in network.peers.values()):
             return []
-        ended = ended_mask(task_id for _, task_id in self._ended)
-        return [Frame(Kind.RESPONSE, is_large=is_large, mtu=_MTU, ended=ended) for is_large in (False, True)]
+        return [Frame(Kind.RESPONSE, is_large=is_large, mtu=_MTU, tasks=self._mask) for is_large in (False, True)]
 
     def _find_ended(self) -> None:
         ended = {task_id for task_id, held in self._agent.held.items() if held.status.state > TaskState.RUNNING}
         groups = ((key, group) for key, network in self._networks.items() for group in alternatives(network))
-        before = self._ended
+        before = self._ended, self._mask
+        self._mask = task_mask(tasks_on(self._networks, self._agent.id) - ended)
         self._ended = frozenset((key, peer.task_id) for key, group in groups for peer in group if peer.task_id in ended)
-        if self._ended != before:
+        if (self._ended, self._mask) != before:
             self._world.resume_probes()

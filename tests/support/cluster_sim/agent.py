@@ -185,16 +185,20 @@ class SimAgent:
         self._world.after(self._reported_at - self._world.now, arrive)
 
     def _find_pools(self) -> None:
-        """Report which tasks have pools, after a change of the networks. Those in slot 2 have no room for a spare."""
+        """Report which tasks have pools, after a change of the networks."""
         if self.id != _NODE_WITH_POOLS:
             return
         peers = (peer for network in self.networks_held.peers.values() for peer in network.values())
         pooled = {peer.task_id for peer in peers if peer.serves_old_clients}
         for task_id, held in self.held.items():
             if held.status.state is TaskState.RUNNING and held.status.has_pool != (task_id in pooled):
-                held.status = replace(held.status, has_pool=task_id in pooled, has_room_for_spare=held.task.slot != 2)
+                has_room = self._has_room_for_spare(held.task)
+                held.status = replace(held.status, has_pool=task_id in pooled, has_room_for_spare=has_room)
                 if self.connected:
                     self._report(task_id)
+
+    def _has_room_for_spare(self, task: Task) -> bool:
+        return task.slot != 2
 
     def report_volumes(self, report: NodeVolumes, session: int) -> None:
         """The leader stores these reports apart from those of tasks, so one may overtake the other."""
@@ -221,6 +225,8 @@ class SimAgent:
         self.cut()
         self.volumes.lose_power()
         self._kill_all()
+        for held in self.held.values():
+            held.connected = False  # the agent does not store this
         self._engine_back = max(self._engine_back, self._world.now + seconds * SECOND)
 
     def break_engine(self, seconds: int, containers_die: bool) -> None:

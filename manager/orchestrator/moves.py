@@ -24,6 +24,7 @@ from manager.queries.tasks import (
     is_live,
     is_unplaceable,
     is_wanted,
+    later_than,
     neighbours,
     service_for,
     successor,
@@ -93,7 +94,7 @@ def _add_replacement(tx: Transaction, service: Service, task: Task, ids: IdSourc
     tasks = in_order(neighbours(tx, task))
     if any(is_wanted(other) and not other.is_leaving for other in tasks):
         return
-    later = [other for other in _later_than(task, tasks) if not other.is_leaving]
+    later = [other for other in later_than(task, tasks) if not other.is_leaving]
     if is_filled(tx, service_for(service, task), later, now):
         return
     new = successor(service, task, ids, now)
@@ -117,12 +118,6 @@ def _stops_first(view: View, service: Service, task: Task) -> bool:
         return not may_run_twice(view, service, task)
     is_planned = is_dirty(view, task, service) and planned_order(view, service) is UpdateOrder.STOP_FIRST
     return is_planned or not moves_start_first(view, service, task)
-
-
-def _later_than(task: Task, tasks: Sequence[Task]) -> Sequence[Task]:
-    """Return those of the ordered `tasks` that follow `task`."""
-    task_ids = [other.id for other in tasks]
-    return tasks[task_ids.index(task.id) + 1 :]
 
 
 class Mover:
@@ -202,5 +197,5 @@ def _could_stay(view: View, service: Service, task: Task) -> bool:
     if reason_to_replace(view, service, task) is not StopReason.REPLACED or task.desired_state is not TaskState.RUNNING:
         return False
     tasks = in_order(neighbours(view, task))
-    later = _later_than(task, tasks)
+    later = later_than(task, tasks)
     return all(other in later for other in tasks if holds_slot(other))

@@ -131,6 +131,12 @@ def in_order(tasks: Iterable[Task]) -> list[Task]:
     return sorted(tasks, key=lambda task: (task.meta.created_at or _LATER, task.id))
 
 
+def later_than(task: Task, tasks: Sequence[Task]) -> Sequence[Task]:
+    """Return those of the ordered `tasks` that follow `task`."""
+    task_ids = [other.id for other in tasks]
+    return tasks[task_ids.index(task.id) + 1 :]
+
+
 def newest(tasks: Iterable[Task]) -> Task | None:
     return next(reversed(in_order(tasks)), None)
 

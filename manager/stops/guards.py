@@ -31,12 +31,14 @@ from manager.queries.tasks import (
     awaits_stop_of,
     example_task,
     holds_slot,
+    in_order,
     is_dead,
     is_dirty,
     is_live,
     is_unplaceable,
     is_wanted,
     label_of,
+    later_than,
     neighbours,
     replicas_of,
     satisfies,
@@ -215,7 +217,7 @@ def successor(stop: Stop) -> Wait | None:
     if not _needs_successor(stop):
         return None
     successors = _successors(stop)
-    if any(group_serves(stop.view, other) for other in successors):
+    if any(group_serves(stop.view, other) for other in (*successors, *_leaving_successors(stop))):
         return None
     waiting = [other for other in successors if awaits_stop_of(other, stop.task)]
     if any(_is_prepared(stop, other) for other in waiting):
@@ -280,6 +282,14 @@ def _until_end_of(view: View, task: Task) -> Wait:
 
 def _successors(stop: Stop) -> list[Task]:
     return [other for other in neighbours(stop.view, stop.task) if other.id != stop.task.id and holds_slot(other)]
+
+
+def _leaving_successors(stop: Stop) -> list[Task]:
+    """Return the replacements of a leaving task that are leaving too. Their own replacement may need its room."""
+    if not stop.task.is_leaving:
+        return []
+    later = later_than(stop.task, in_order(neighbours(stop.view, stop.task)))
+    return [other for other in later if other.is_leaving and is_live(other)]
 
 
 def _overlaps(stop: Stop) -> bool:

@@ -29,7 +29,7 @@ from manager.queries.clients import is_switched, is_switching, pool_move_of
 from manager.queries.conditions import RUNS, Condition, condition_of
 from manager.queries.releases import has_same_settings
 from manager.queries.route_owners import route_conflict
-from manager.queries.tasks import holds_slot, in_order, is_wanted, neighbours, new_task, replaces_tasks
+from manager.queries.tasks import holds_slot, in_order, is_wanted, later_than, neighbours, new_task, replaces_tasks
 from manager.state.store import Transaction, View
 from manager.stops.gate import stop
 
@@ -182,8 +182,7 @@ def spares_of(view: View, task: Task) -> list[Task]:
     """Return the later tasks in the slot of an old task with a pool. A leaving task has replacements instead."""
     if not holds_slot(task):
         return []
-    tasks = in_order(neighbours(view, task))
-    return tasks[tasks.index(task) + 1 :]
+    return list(later_than(task, in_order(neighbours(view, task))))
 
 
 def _remove_unused_spares(tx: Transaction, service: Service) -> None:

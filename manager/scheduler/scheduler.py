@@ -15,7 +15,7 @@ from manager.queries.members import taken_nodes
 from manager.queries.nodes import is_usable, level_of_node, node_changed
 from manager.queries.pressure import may_be_node_fault
 from manager.queries.sidecars import tasks_beside
-from manager.queries.tasks import NEVER_PLACED
+from manager.queries.tasks import NEVER_PLACED, is_wanted, neighbours
 from manager.queries.unnamed import data_for
 from manager.scheduler.bound import BoundTasks, Destination, Storage
 from manager.scheduler.failures import Failures
@@ -443,9 +443,12 @@ def _is_placed_alone(view: View, task: Task) -> bool:
 
 
 def _replaced_group(view: View, task: Task) -> list[Task]:
-    """Return the task whose stop this one awaits, with its sidecars."""
+    """Return the task whose stop this one awaits, the abandoned successors that shared its room, and their sidecars."""
     replaced = view.task(task.replaces)
-    return [replaced, *tasks_beside(view, replaced)] if replaced is not None else []
+    if replaced is None:
+        return []
+    abandoned = (other for other in neighbours(view, task) if other.replaces == replaced.id and not is_wanted(other))
+    return [member for main in (replaced, *abandoned) for member in (main, *tasks_beside(view, main))]
 
 
 def _after_stop(info: NodeInfo, replaced: Sequence[Task]) -> NodeInfo:

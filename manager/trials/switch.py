@@ -136,8 +136,8 @@ def _next_status(view: View, service: Service, stored: Trial, now: int) -> Trial
     if new >= replicas_of(service):
         return replace(stored, share=_ALL, step_started_at=stored.step_started_at or now)
     incomplete = replace(stored, step_started_at=0)
-    if stored.share and _only_awaits_nodes(view, service):
-        return stored if new else incomplete
+    if stored.share and any(map(is_silent, view.nodes())) and (running := _running_slots(view, service)):
+        return stored if new and running >= replicas_of(service) else incomplete
     if new and not old:
         return replace(incomplete, share=_ALL)
     if old and not new:
@@ -150,11 +150,10 @@ def _healthy_slots(view: View, service: Service, is_on_trial: bool) -> int:
     return len({task.slot for task in tasks if serves(view, task)})
 
 
-def _only_awaits_nodes(view: View, service: Service) -> bool:
-    """Return whether each replica has a new task that runs, if only on a silent node."""
+def _running_slots(view: View, service: Service) -> int:
+    """Return how many replicas have a new task that runs, if only on a silent node."""
     running = (task for task in view.tasks_of_service(service.id) if task.status.state is TaskState.RUNNING)
-    slots = {task.slot for task in running if task.is_on_trial and is_wanted(task) and may_still_run(view, task)}
-    return len(slots) >= replicas_of(service) and any(map(is_silent, view.nodes()))
+    return len({task.slot for task in running if task.is_on_trial and is_wanted(task) and may_still_run(view, task)})
 
 
 def _is_held(view: View, service: Service) -> bool:

@@ -13,7 +13,7 @@ from manager.orchestrator.moves import move_if_needed
 from manager.orchestrator.ordered import advance, in_turn, waits_for_slot
 from manager.orchestrator.restart import is_filled, restart
 from manager.queries.bindings import can_bind, has_slot_volumes, own_slots
-from manager.queries.clients import is_switching
+from manager.queries.clients import has_switched, is_switched, is_switching, pool_move_of
 from manager.queries.conditions import Condition, condition_of
 from manager.queries.logins import login_changed
 from manager.queries.nodes import must_leave, node_changed
@@ -101,7 +101,7 @@ class ReplicatedOrchestrator:
             if event.kind is EventKind.DELETE:
                 self._plans.pop(item.id, None)
                 self._ordered.discard(item.id)
-            elif spec_changed(event) or login_changed(event) or was_autoscaled(event):
+            elif spec_changed(event) or login_changed(event) or was_autoscaled(event) or has_switched(event):
                 self._services.add(item.id)
         elif isinstance(item, Task):
             if event.kind is not EventKind.DELETE:
@@ -151,9 +151,12 @@ class ReplicatedOrchestrator:
         filled = {slot for slot, tasks in slots.items() if is_filled(tx, service, tasks, now)}
         replicas = replicas_of(service)
         if is_ordered(service.spec) or any(has_slot_volumes(tx, member) for member in members_of(tx, service)):
-            self._plans[service_id] = _keep_lowest(replicas, filled, slots)
+            plan = _keep_lowest(replicas, filled, slots)
         else:
-            self._plans[service_id] = _keep_present(tx, service, filled, slots)
+            plan = _keep_present(tx, service, filled, slots)
+        if is_switched(service) and pool_move_of(service):
+            plan.missing.clear()  # the release has stopped old tasks, and decides which of them get a spare
+        self._plans[service_id] = plan
         return len(slots)
 
     def _execute_plan(self, tx: Transaction, limit: int, now: int) -> None:

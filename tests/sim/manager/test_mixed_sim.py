@@ -8,8 +8,8 @@ from tests.support.cluster_sim.mixed.uneven.run import simulation_of
 
 QUICK_SEEDS = (10, 18, 22, 47)
 """They have a tight cluster, a mistyped constraint and tag, a deployment in a watch, and a rebalanced migration."""
-EARLIER_FAILURES = (47, 59, 150, 241, 248, 256, 268, 282, 367, 401, 664, 948, 978)
-EARLIER_FAILURES += (1032, 1100, 1140, 1153, 1190, 1270, 1386, 1775, 1951, 1971)
+EARLIER_FAILURES = (47, 48, 59, 150, 241, 248, 256, 268, 282, 367, 401, 664, 948, 978)
+EARLIER_FAILURES += (1032, 1058, 1100, 1140, 1153, 1190, 1270, 1386, 1739, 1775, 1951, 1971)
 """These seeds have failed with equal nodes."""
 
 
@@ -23,7 +23,7 @@ def check(simulation: MixedSimulation, arguments: str) -> None:
         pytest.fail("\n\n".join([hint, *map(str, violations.values())]), pytrace=False)
 
 
-@pytest.mark.parametrize("seed", [in_tier(seed) for seed in seeds("0-29,327")])
+@pytest.mark.parametrize("seed", [in_tier(seed) for seed in seeds("0-29,67,327,1515,1731")])
 def test_mixed_features_keep_the_promises(seed: int) -> None:
     check(simulation_of(seed), str(seed))
 

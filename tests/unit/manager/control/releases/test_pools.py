@@ -143,6 +143,16 @@ def test_without_a_spare_the_old_task_stays_for_the_monitor_period(obstacle: str
     assert (release_of(site, 2).state, site.of_name("api")) == expected
 
 
+def test_new_leader_does_not_start_the_spare_for_which_there_was_no_memory():
+    site = PooledSite(WEB, OLD)
+    site.has_room = False
+    site.send(WEB, NEW)
+    site.seconds_until(site.has_moved)
+    site.change_leader()
+    assert site.finish(2).state == State.SUCCEEDED
+    assert site.started.count(("api", "api:1")) == 1
+
+
 def test_spare_that_the_migration_has_broken_does_not_fail_a_long_watch():
     site = PooledSite(WEB, OLD)
     readiness = Readiness(ReadyState.SERVER_ERROR, PORT, http_status=500)

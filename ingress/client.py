@@ -10,11 +10,12 @@ import signal
 import socket
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from core.clock import SECOND
 from core.errors import DeadlineExceeded, InvalidArgument, PyswarmError, Unavailable
-from core.faults import keep_running
+from core.faults import keep_all_running
 from core.logs import logger
 from core.model import IngressAck, IngressNetwork, IngressState, PortError, Protocol, PublishedPort
 from identity.credentials import Credentials
@@ -97,6 +98,7 @@ class RelayPorts:
         self._tasks: set[asyncio.Task[None]] = set()
         self._state = IngressState()
         self._state_file = path.with_suffix(_STATE_SUFFIX)
+        self._state_changed = asyncio.Event()
         self._saved: IngressState | None = None
         """The state that the previous daemon has given to the running relay."""
         self._wanted: Plan | None = None
@@ -127,7 +129,9 @@ class RelayPorts:
             )
         with suppress(_Outdated):
             await self._connect()
-        self._supervisor = asyncio.create_task(keep_running("the watch of the relay", self._supervise))
+        save = partial(saved_state.keep_saved, self._state_file, lambda: self._state, self._state_changed)
+        parts = keep_all_running({"the watch of the relay": self._supervise, "the saving of the ports": save})
+        self._supervisor = asyncio.create_task(parts)
 
     async def apply(self, state: IngressState) -> IngressAck:
         """Serve the published ports in `state`. Wait while no relay runs.
@@ -135,6 +139,7 @@ class RelayPorts:
         Raises Unavailable if the relay ends, and DeadlineExceeded if it does not answer in time.
         """
         self._state = state
+        self._state_changed.set()
         self._update_plan()
         self._planned.set()
         await self._connected.wait()
@@ -233,8 +238,6 @@ class RelayPorts:
             await asyncio.wait([self._supervisor, *self._tasks])
         if kill:
             await end_relay(self._path)
-        elif self._planned.is_set():
-            saved_state.save(self._state_file, self._state)
         self._disconnect()
 
     async def _supervise(self) -> None:

@@ -1,8 +1,10 @@
-"""Keeps the ingress state from a daemon's stop to its next start.
+"""Keeps the ingress state for the next daemon, which may follow a crash.
 
 Without a leader, the next daemon could otherwise neither take clients from a lost node, nor give them back.
 """
 
+import asyncio
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
@@ -12,14 +14,22 @@ from core.files import replace_private_file
 from core.logs import logger
 from core.model import IngressState
 
+_PAUSE = 1.0
+"""The least time (s) between two writes."""
+
 log = logger("ingress")
 
 
-def save(path: Path, state: IngressState) -> None:
-    try:
-        replace_private_file(path, codec.dump(state))
-    except OSError as error:
-        log.warning("cannot save the published ports; they stay as they are until a leader responds", error=str(error))
+async def keep_saved(path: Path, current: Callable[[], IngressState], changed: asyncio.Event) -> None:
+    """Save the current state after each change, until cancelled. So a slow disk delays no change of the ports."""
+    while True:
+        await changed.wait()
+        changed.clear()
+        try:
+            await asyncio.to_thread(replace_private_file, path, codec.dump(current()))
+        except OSError as error:
+            log.warning("cannot save the published ports for the daemon's next start", error=str(error))
+        await asyncio.sleep(_PAUSE)
 
 
 def load(path: Path, version: object) -> IngressState | None:

@@ -1,6 +1,7 @@
 """Each node takes its clients from the tasks that it cannot use, also without a leader."""
 
 import re
+import signal
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from http.client import HTTPConnection, HTTPException
@@ -108,7 +109,7 @@ def test_clients_follow_lost_nodes_and_ended_tasks_without_a_leader(shop: Shop) 
 
     w2.cut()
     wait_for_servers(w1, "w1")
-    shop.cluster.stop_daemon("w1")  # its successor must take the ports from the stored state
+    shop.cluster.stop_daemon("w1", signal.SIGKILL)  # its successor must take the ports from the stored state
     shop.cluster.start_daemons("w1")
     w2.reconnect()
     wait_for_servers(w1, "w1", "w2")

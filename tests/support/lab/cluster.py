@@ -253,8 +253,8 @@ class Cluster:
                 return pid
         raise AssertionError(f"no daemon runs on {name}")
 
-    def stop_daemon(self, name: str) -> None:
-        os.kill(self.daemon(name), signal.SIGTERM)
+    def stop_daemon(self, name: str, number: signal.Signals = signal.SIGTERM) -> None:
+        os.kill(self.daemon(name), number)
         wait_for(
             f"the daemon on {name} has ended",
             lambda: not any(" daemon" in c for c in self.host(name).processes().values()),

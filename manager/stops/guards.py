@@ -266,14 +266,13 @@ def _active_transfer(stop: Stop) -> VolumeTransfer | None:
 
 
 def _has_new_image_since(stop: Stop, time: int) -> bool:
-    """Return whether a release after this time has changed the image, with or without replacing the task."""
+    """Return whether a release or its revert may have changed the image after this time."""
     service, task = stop.service, stop.task
     if service.release is None or service.release.at <= time:
         return False
     image = service.spec.task.container.image
-    if task.meta.created_at <= time:
-        return task.spec.container.image != image
-    return service.previous_spec is None or service.previous_spec.task.container.image != image
+    previous = service.previous_spec
+    return previous is None or {task.spec.container.image, previous.task.container.image} != {image}
 
 
 def _until_end_of(view: View, task: Task) -> Wait:

@@ -8,7 +8,7 @@ from tests.support.cluster_sim.mixed.uneven.run import simulation_of
 
 QUICK_SEEDS = (10, 18, 22, 47)
 """They have a tight cluster, a mistyped constraint and tag, a deployment in a watch, and a rebalanced migration."""
-EARLIER_FAILURES = (47, 48, 59, 150, 241, 248, 256, 268, 282, 367, 401, 664, 948, 978)
+EARLIER_FAILURES = (47, 48, 59, 150, 241, 248, 256, 268, 282, 367, 401, 606, 664, 948, 978)
 EARLIER_FAILURES += (1032, 1058, 1100, 1140, 1153, 1190, 1270, 1386, 1739, 1775, 1951, 1971)
 """These seeds have failed with equal nodes."""
 

@@ -17,6 +17,7 @@ from core.model import (
     Notifier,
     Reachability,
     Service,
+    Silence,
     Task,
     TaskState,
     Volume,
@@ -199,17 +200,24 @@ def _data(view: View, node: Node, now: int, has_backup: bool) -> Iterator[Findin
             yield _of_replicated(view, service, volume)
         else:
             yield _gap(Code.DATA_LOSS, f"volume {name} has no copy", *_first_backup(view, volume))
-    unnamed = (data for data in unnamed_data_on(view.node(node.id)) if data.copy is None)
-    if names := sorted({data.volume.service_name for data in unnamed}):
-        message = f"after five minutes, these start without the data of their unnamed volumes: {_listed(names)}"
-        remedy = "give the volumes names, as docs/reference/volumes.md#unnamed-volumes shows"
-        yield Finding(Code.DATA_LOSS, Severity.WARNING, message, remedy)
+    yield from _unnamed_data(view, node)
     for folder in folders_on(view, node.id):
         remedy = "keep its data in a named volume, which can have backups. To see its services"
         yield _gap(Code.DATA_LOSS, f"the folder {folder} has no copy", remedy, "pyswarm path ls")
     images = sorted(engine_name(reference_of(image.spec)) for image in last_copies_on(view, node.id))
     if images and not has_backup:
         yield _gap(Code.DATA_LOSS, f"these images have no copy: {_listed(images)}", "add a node", _ADD_NODE)
+
+
+def _unnamed_data(view: View, node: Node) -> Iterator[Finding]:
+    used = [data for data in unnamed_data_on(view.node(node.id)) if data.copy is None]
+    waiting = {data.volume.service_name for data in used if data.endured_silence is Silence.LONG}
+    others = {data.volume.service_name for data in used} - waiting
+    for wait, names in (("five minutes", waiting), ("the grace period", others)):
+        if names:
+            message = f"after {wait}, these start without the data of their unnamed volumes: {_listed(sorted(names))}"
+            remedy = "give the volumes names, as docs/reference/volumes.md#unnamed-volumes shows"
+            yield Finding(Code.DATA_LOSS, Severity.WARNING, message, remedy)
 
 
 def _of_replicated(view: View, service: Service, volume: Volume) -> Finding:

@@ -32,6 +32,7 @@ from manager.storage.volumes.unnamed_findings import of_left_data
 from tests.support.memory.volume_cluster import mount
 from tests.unit.manager.control.releases.site import app
 from tests.unit.manager.test_intersections import ONE_AT_A_TIME, three_nodes, with_task
+from tests.unit.manager.test_risks import risks
 
 NO_ORDER = {"may_stop_first": ("web",)}
 CONTAINER_ID = "c" * 12
@@ -110,6 +111,8 @@ def running_nodes(site):
 def test_store_waits_beyond_the_grace_period_only_for_more_than_snapshots(contents, waits, has_ended):
     site, first = deployed(blog("redis:8"))
     report_volumes(site, first, *contents)
+    (announced,) = (item.message for item in risks(site, [first.node_id]) if "unnamed volumes" in item.message)
+    assert announced.startswith("after five minutes" if waits else "after the grace period")
     site.stall(first.node_id)
     if has_ended:
         site.report(first.id, TaskState.FAILED, 1)

@@ -42,7 +42,7 @@ _TEXTS: dict[str, str] = {
     StopReason.SWITCHED: "replaced in an update or restart",
     StopReason.UNDONE: "its update was undone or replaced",
     StopReason.CANARY_ENDED: "its canary update has ended",
-    StopReason.REPLACED: "its replacement has taken over",
+    StopReason.REPLACED: "another task of its replica has taken over",
     StopReason.NOT_NEEDED: "the task that it was to replace stays",
     StopReason.SCALED_DOWN: "fewer tasks are wanted",
     StopReason.SERVICE_STOPPED: "its service was stopped",

@@ -121,7 +121,7 @@ _REMEDIES: dict[str, str | Remedy] = {
     _MISSING_IMAGE: Remedy(
         "to correct the image's name: pyswarm service update --image NAME {service}; "
         "if its registry needs a login, or the stored one has expired",
-        "pyswarm service update --with-registry-auth {service}",
+        "pyswarm service update --detach --with-registry-auth {service}",
     ),
     "the pull policy is never": Remedy(
         "load the image on {host}, or let nodes pull it", "pyswarm service update --pull '' {service}"

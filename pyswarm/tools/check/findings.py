@@ -295,7 +295,10 @@ def reply_findings(host: str, replies: Mapping[Port, Reply]) -> Iterator[Finding
             details = f"while pyswarm runs on {host}, only a node can check port {port}: if it is closed, {opening}"
         elif reply is not Reply.OPEN:
             status = Status.ERROR
-            details = f"port {port} of {host} cannot be reached: check the address, and {opening}"
+            details = (
+                f"port {port} of {host} cannot be reached: check the address, and {opening}. This host's rules for "
+                "outgoing packets can also block it"
+            )
         yield Finding("reach", status, details)
 
 

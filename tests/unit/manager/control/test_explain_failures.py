@@ -69,7 +69,7 @@ def failures(explanation: Explanation) -> dict[str, str]:
             TaskState.REJECTED,
             "to correct the image's name: pyswarm service update --image NAME web; "
             "if its registry needs a login, or the stored one has expired: "
-            "pyswarm service update --with-registry-auth web",
+            "pyswarm service update --detach --with-registry-auth web",
         ),
         (
             'invalid mount config for type "bind": bind source path does not exist: /data',

@@ -17,6 +17,7 @@ from tests.support.lab.cluster import LONG_HEARTBEAT, Cluster, ignoring_errors, 
 from tests.support.lab.containers import SERVER, Container, containers
 from tests.support.lab.encrypted_traffic import address_of, captured, in_container, on_host, stream
 from tests.support.lab.encryption import MARKER, arrives, userspace_wireguard, vxlan_frame
+from tests.support.lab.links import put_behind_nat
 from tests.support.system.namespaces import udp_client, udp_server
 from tests.support.waiting import wait_for
 from worker.network.namespace import call_in
@@ -25,19 +26,6 @@ pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 
 IDLE = 300
 """Seconds. The NAT forgets an idle connection after 30 s."""
-NAT = """
-ip netns add nat
-ip link set eth0 netns nat
-ip link add eth0 up type veth peer name inner netns nat
-ip address add 192.168.77.2/24 dev eth0
-ip route add default via 192.168.77.1
-ip -n nat address add 192.168.77.1/24 dev inner
-ip -n nat address add {address}/24 dev eth0
-ip -n nat link set inner up
-ip -n nat link set eth0 up
-ip netns exec nat nft 'table ip nat {{ chain out {{ type nat hook postrouting priority 100; masquerade random; }}; }}'
-ip netns exec nat sysctl -qw net.ipv4.ip_forward=1 net.netfilter.nf_conntrack_udp_timeout_stream=30
-"""
 
 
 @pytest.fixture(scope="module")
@@ -45,7 +33,7 @@ def cluster() -> Iterator[Cluster]:
     """The service `server` has a task on each node. w1 has a firewall, and w2 is behind a NAT."""
     with userspace_wireguard(), new_hosts(1, 2, hardened=["w1"]) as cluster:
         hidden = cluster.host("w2")
-        hidden.run("sh", "-ec", NAT.format(address=hidden.address))
+        put_behind_nat(hidden)
         cluster.form(*LONG_HEARTBEAT, hosts=cluster.hosts[:2])
         cluster.join("w2", "worker", AdvertiseAddr=hidden.address)
         cluster.wait_ready(3)

@@ -154,7 +154,7 @@ class RelayPorts:
 
         Return why the kernel cannot forward connections, or an empty string.
         """
-        before = self._unusable
+        before = self._unusable, self._distant
         self._network = network
         if not self._planned.is_set():  # the kernel still has the rules of the previous daemon
             if self._saved is None or network is None:
@@ -162,7 +162,7 @@ class RelayPorts:
             self._state = self._saved
             self._planned.set()
         await self._forward()
-        if self._unusable != before or self._wanted is None:
+        if (self._unusable, self._distant) != before or self._wanted is None:
             self._update_plan()
             async with self._lock:
                 with suppress(Unavailable, DeadlineExceeded):  # a new relay gets the plan when it starts
@@ -173,8 +173,13 @@ class RelayPorts:
     def _unusable(self) -> frozenset[str]:
         return self._network.unusable if self._network is not None else frozenset()
 
+    @property
+    def _distant(self) -> frozenset[str]:
+        return self._network.distant if self._network is not None else frozenset()
+
     def _update_plan(self) -> None:
-        found = plan(avoiding(self._state, self._unusable), self._credentials.identity.node_id)
+        usable = avoiding(self._state, self._unusable)
+        found = plan(avoiding(usable, self._distant), self._credentials.identity.node_id)
         self._wanted = found._replace(drained=health.drained_ports(self._state))
 
     async def _forward(self) -> None:

@@ -131,6 +131,7 @@ def targets(state: IngressState, network: IngressNetwork, ages: Mapping[str, flo
     If the node's link loses VXLAN packets, the relay serves the TCP ports that have no task on this node.
 
     A node with a router uses only its own, which saves a hop, and avoids lost nodes even while the daemon is stopped.
+    Other ports use the tasks in the node's zone, if it has any.
     """
     found: dict[Binding, tuple[Target, ...]] = {}
     others = set()
@@ -145,7 +146,8 @@ def targets(state: IngressState, network: IngressNetwork, ages: Mapping[str, flo
         limit = min(START_TIME, max((ages[backend.task_id] for backend in reached), default=0) - START_TIME)
         ready = [backend for backend in reached if ages[backend.task_id] >= limit]
         own_routers = [backend for backend in ready if backend.proxy_port and backend.node_id == node_id]
-        tasks = ((network.tasks[backend.task_id], backend.target_port) for backend in own_routers or ready)
+        near = [backend for backend in ready if backend.task_id not in network.distant]
+        tasks = ((network.tasks[backend.task_id], backend.target_port) for backend in own_routers or near or ready)
         found[key] = (*found.get(key, ()), *tasks)
     return {key: tasks for key, tasks in found.items() if key not in others}
 

@@ -1821,6 +1821,26 @@ class NodeDescription(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class FarNodesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     HOSTNAME_FIELD_NUMBER: _builtins.int
     PLATFORM_FIELD_NUMBER: _builtins.int
     RESOURCES_FIELD_NUMBER: _builtins.int
@@ -1844,6 +1864,7 @@ class NodeDescription(_message.Message):
     REPORTS_FIELD_NUMBER: _builtins.int
     SHORTAGES_FIELD_NUMBER: _builtins.int
     OVERLOADS_FIELD_NUMBER: _builtins.int
+    FAR_NODES_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     engine_version: _builtins.str
     engine_error: _builtins.str
@@ -1882,6 +1903,8 @@ class NodeDescription(_message.Message):
     def shortages(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def overloads(self) -> _containers.RepeatedCompositeFieldContainer[Global___Overload]: ...
+    @_builtins.property
+    def far_nodes(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]: ...
     def __init__(
         self,
         *,
@@ -1908,10 +1931,11 @@ class NodeDescription(_message.Message):
         reports: _abc.Iterable[Global___NodeReport] | None = ...,
         shortages: _abc.Iterable[_builtins.str] | None = ...,
         overloads: _abc.Iterable[Global___Overload] | None = ...,
+        far_nodes: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["platform", b"platform", "resources", b"resources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_issuer", b"certificate_issuer", "daemon_errors", b"daemon_errors", "data_path_addr", b"data_path_addr", "encryption_problem", b"encryption_problem", "engine_error", b"engine_error", "engine_features", b"engine_features", "engine_labels", b"engine_labels", "engine_version", b"engine_version", "host_routes", b"host_routes", "host_subnets", b"host_subnets", "hostname", b"hostname", "level", b"level", "network_features", b"network_features", "network_problems", b"network_problems", "overloads", b"overloads", "platform", b"platform", "plugins", b"plugins", "reports", b"reports", "resources", b"resources", "shortages", b"shortages", "trust_root", b"trust_root", "version", b"version", "volume_features", b"volume_features"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_issuer", b"certificate_issuer", "daemon_errors", b"daemon_errors", "data_path_addr", b"data_path_addr", "encryption_problem", b"encryption_problem", "engine_error", b"engine_error", "engine_features", b"engine_features", "engine_labels", b"engine_labels", "engine_version", b"engine_version", "far_nodes", b"far_nodes", "host_routes", b"host_routes", "host_subnets", b"host_subnets", "hostname", b"hostname", "level", b"level", "network_features", b"network_features", "network_problems", b"network_problems", "overloads", b"overloads", "platform", b"platform", "plugins", b"plugins", "reports", b"reports", "resources", b"resources", "shortages", b"shortages", "trust_root", b"trust_root", "version", b"version", "volume_features", b"volume_features"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -5105,6 +5129,7 @@ class NetworkPeer(_message.Message):
     PROBED_HOST_FIELD_NUMBER: _builtins.int
     SERVES_OLD_CLIENTS_FIELD_NUMBER: _builtins.int
     RESPONDS_TO_PROBES_FIELD_NUMBER: _builtins.int
+    ZONE_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     node_id: _builtins.str
     node_addr: _builtins.str
@@ -5114,6 +5139,7 @@ class NetworkPeer(_message.Message):
     probed_host: _builtins.str
     serves_old_clients: _builtins.bool
     responds_to_probes: _builtins.bool
+    zone: _builtins.str
     @_builtins.property
     def addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -5135,10 +5161,11 @@ class NetworkPeer(_message.Message):
         probed_host: _builtins.str = ...,
         serves_old_clients: _builtins.bool = ...,
         responds_to_probes: _builtins.bool = ...,
+        zone: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["tunnel", b"tunnel"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "is_router", b"is_router", "names", b"names", "node_addr", b"node_addr", "node_id", b"node_id", "probed_host", b"probed_host", "responds_to_probes", b"responds_to_probes", "serves_old_clients", b"serves_old_clients", "service_id", b"service_id", "serving", b"serving", "task_id", b"task_id", "tunnel", b"tunnel"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "is_router", b"is_router", "names", b"names", "node_addr", b"node_addr", "node_id", b"node_id", "probed_host", b"probed_host", "responds_to_probes", b"responds_to_probes", "serves_old_clients", b"serves_old_clients", "service_id", b"service_id", "serving", b"serving", "task_id", b"task_id", "tunnel", b"tunnel", "zone", b"zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

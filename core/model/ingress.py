@@ -98,6 +98,8 @@ class IngressNetwork:
     """Maps node ids to addresses."""
     unusable: frozenset[str] = frozenset()
     """The ids of the tasks that this node does not reach, or that have ended without a leader's notice."""
+    distant: frozenset[str] = frozenset()
+    """The ids of the tasks outside this node's zone."""
 
 
 class PublishedPorts(TypingProtocol):

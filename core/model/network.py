@@ -152,6 +152,8 @@ class NetworkPeer:
     """Whether the container gets the connections of `NetworkService.old_clients`."""
     responds_to_probes: bool = False
     """Whether the peer's node does. It is set only for tasks and partners."""
+    zone: str = ""
+    """The zone of the peer's node. It is empty for partners, and for the tasks of a service that ignores zones."""
 
     @property
     def is_ingress_endpoint(self) -> bool:

@@ -135,6 +135,8 @@ class NodeDescription:
     """Values of Shortage. Empty before version 0.5.0."""
     overloads: tuple[Overload, ...] = ()
     """Empty before version 0.5.0."""
+    far_nodes: Mapping[str, int] = field(default_factory=dict)
+    """The round trips (ns) to those of the node's partners that are far away, by hostname. Empty before 0.7.0."""
 
 
 @dataclass(frozen=True, slots=True)

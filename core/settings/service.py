@@ -6,7 +6,7 @@ from functools import cached_property
 
 from core.model import ServiceSpec, TaskSpec
 from core.model.routes import Route
-from core.settings import outliers, quorum, updates
+from core.settings import outliers, quorum, updates, zones
 from core.settings.autoscale import Autoscale, kept_replicas, valid_autoscale
 from core.settings.canary import Canary, valid_canary
 from core.settings.cron import Cron, valid_cron
@@ -45,6 +45,10 @@ class ServiceSettings:
     def has_safe_defaults(self) -> bool:
         """Whether the policy `safe` has deployed the service. Jobs and one-shot services get no defaults."""
         return START_PERIOD in self._labels
+
+    @cached_property
+    def prefers_zone(self) -> bool:
+        return (zones.FAMILY.valid(self._labels) or zones.ZoneSettings()).is_preferred
 
     @cached_property
     def quorum(self) -> int:

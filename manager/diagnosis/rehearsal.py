@@ -1,4 +1,4 @@
-"""Lets the orchestrator and the scheduler react to the loss of a node, on a copy of the store."""
+"""Lets the orchestrator and the scheduler react to the loss of nodes, on a copy of the store."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -30,21 +30,23 @@ class Rehearsal:
         self._run(self._scheduler, ())
 
     @contextmanager
-    def without(self, node: Node, has_quorum: bool) -> Iterator[None]:
-        """Give the copy the state after the node's loss during the block. Without a quorum, no task is replaced."""
+    def without(self, nodes: Sequence[Node], has_quorum: bool) -> Iterator[None]:
+        """Give the copy the state after the nodes' loss during the block. Without a quorum, no task is replaced."""
         tx, begin = self._tx, self._tx.mark
-        tx.change(node, status=replace(node.status, state=NodeState.DOWN))
+        for node in nodes:
+            tx.change(node, status=replace(node.status, state=NodeState.DOWN))
         if has_quorum:
-            self._replace_tasks(node, begin)
+            self._replace_tasks(nodes, begin)
         yield
         if has_quorum:
             self._unseen = self._undone(begin)
         else:
             tx.rollback(begin)
 
-    def _replace_tasks(self, node: Node, begin: int) -> None:
+    def _replace_tasks(self, nodes: Sequence[Node], begin: int) -> None:
         tx = self._tx
-        for task in [task for task in tx.tasks_of_node(node.id) if is_live(task) and task.slot and task.main is None]:
+        lost = (task for node in nodes for task in tx.tasks_of_node(node.id))
+        for task in [task for task in lost if is_live(task) and task.slot and task.main is None]:
             move_if_needed(tx, task, self._ids, self._now)
         self._run(self._sidecars, tx.events_since(begin))
         for kind, item, _ in tx.events_since(begin):

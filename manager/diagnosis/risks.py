@@ -3,10 +3,11 @@
 A warning is a gap that its command closes. A note is a cost that remains, or says that there is none.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
+from core.clock import MILLISECOND
 from core.docker.images import engine_name, reference_of
 from core.ids import IdSource
 from core.model import (
@@ -27,6 +28,7 @@ from core.settings.routes import HEALTH_PATH, is_router
 from core.settings.service import settings_of
 from core.settings.volumes import BACKUP, BackupState
 from core.settings.volumes import settings_of as volume_settings_of
+from core.settings.zones import ZONE, zone_of
 from core.versions import FORMER_AVAILABILITY, FORMER_HEARTBEAT
 from core.words import shortened
 from manager.diagnosis.nodes import subject_of_node
@@ -38,7 +40,7 @@ from manager.queries import members
 from manager.queries.bindings import group_bindings, policy_of, present, unbound_volumes
 from manager.queries.conditions import RUNS, condition_of
 from manager.queries.data import data_mounts, unbound_data
-from manager.queries.finding import CLUSTER, Code, Finding, Remedy, Severity, about
+from manager.queries.finding import CLUSTER, Code, Finding, Remedy, Severity, Subject, SubjectKind, about
 from manager.queries.nodes import hostname_of
 from manager.queries.pressure import is_last_choice
 from manager.queries.sidecars import is_sidecar, members_of, tasks_beside
@@ -80,6 +82,15 @@ def risks_of(
     unbound = [(name, {node.id for node, _ in present(tx, name)}) for name in unbound_volumes(own or tx)]
     yield from about(CLUSTER, (_unbound(name, "has no home, and no backups") for name, on in unbound if not on))
     rehearsal, budget = Rehearsal(tx, ids, now), MOST_TASKS
+    yield from about(CLUSTER, _missing_zones(nodes) if own is None else ())
+    for name, members_of_zone in _zones(nodes).items():
+        tasks = sum(map(len, _serving_tasks(tx, *members_of_zone).values()))
+        subject = Subject(SubjectKind.ZONE, name)
+        if tasks > budget // 2:  # the other half is for the nodes
+            yield Finding(Code.NODE, Severity.NOTE, "it has too many tasks to be examined", subject=subject)
+            continue
+        budget -= tasks
+        yield from about(subject, _loss_of_zone(tx, rehearsal, members_of_zone, voters, own or tx))
     for number, node in enumerate(nodes):
         if budget <= 0:
             message = f"only {number} of {len(nodes)} nodes were examined: first the managers, then those with data"
@@ -87,16 +98,52 @@ def risks_of(
             return
         lost = {key: tasks for key, tasks in _serving_tasks(tx, node).items() if (own or tx).service(key)}
         budget -= _NODE_COST + sum(map(len, lost.values()))
-        quorum = _quorum(voters, node.id)
+        quorum = _quorum(voters, {node.id})
         found = [quorum, *_data(own or tx, node, now, has_backup=cluster_plan(tx) is not None)]
         found += (_unbound(name, "has no home, and no copy") for name, on in unbound if node.id in on)
         unspread = _unspread(tx, rehearsal, node, lost)
-        with rehearsal.without(node, has_quorum=not quorum.is_problem):
+        with rehearsal.without([node], has_quorum=not quorum.is_problem):
             costs = [cost for key, tasks in lost.items() if (cost := _cost(tx, key, tasks, quorum, own or tx))]
         if unspread:
             costs = [cost for cost in costs if cost.code is not Code.INTERRUPTION or cost.services[0] not in unspread]
             found.append(_advice_to_rebalance(unspread))
         yield from about(subject_of_node(node), [*_joined(costs), *found])
+
+
+def _zones(nodes: Sequence[Node]) -> dict[str, list[Node]]:
+    """Return the nodes of each zone whose loss differs from that of one node, and from that of the whole cluster."""
+    zones: dict[str, list[Node]] = {}
+    for node in sorted(filter(zone_of, nodes), key=zone_of):
+        zones.setdefault(zone_of(node), []).append(node)
+    return {name: own for name, own in zones.items() if 1 < len(own) < len(nodes)}
+
+
+def _loss_of_zone(
+    tx: Transaction, rehearsal: Rehearsal, nodes: Sequence[Node], voters: Mapping[str, bool], own: View
+) -> list[Finding]:
+    lost = {key: tasks for key, tasks in _serving_tasks(tx, *nodes).items() if own.service(key)}
+    quorum = _quorum(voters, {node.id for node in nodes})
+    if quorum.is_problem:
+        quorum = replace(quorum, remedy="put the managers into three zones", command="")
+    copied = [volume for node in nodes for volume in homed_on(own, node.id) if _newest_copy(tx, volume).at]
+    with rehearsal.without(nodes, has_quorum=not quorum.is_problem):
+        costs = [cost for key, tasks in lost.items() if (cost := _cost(tx, key, tasks, quorum, tx))]
+        uncopied = sorted(volume.spec.name for volume in copied if not _newest_copy(tx, volume).at)
+    remedy = "give it a backup, or a standby copy in another zone"
+    data = (_gap(Code.DATA_LOSS, f"volume {name} has no copy outside the zone", remedy, "") for name in uncopied)
+    # Only a further zone closes these gaps, and `status --strict` must not demand one.
+    notes = (replace(item, severity=Severity.NOTE) for item in (*_joined(costs), quorum))
+    return [*notes, *data]
+
+
+def _missing_zones(nodes: Sequence[Node]) -> Iterator[Finding]:
+    far = {hostname_of(node): node.description.far_nodes for node in nodes if node.description and not zone_of(node)}
+    trips = [(time, name, other) for name, times in far.items() for other, time in times.items()]
+    if trips:
+        time, name, other = max(trips)
+        message = f"{name} is {time // MILLISECOND} ms from {other}, and sends its clients to far tasks too"
+        command = f"pyswarm node update --label-add {ZONE}=NAME {name}"
+        yield Finding(Code.ZONES, Severity.NOTE, message, "give each node the zone of its place", command=command)
 
 
 def _precautions(view: View, now: int) -> Iterator[Finding]:
@@ -176,8 +223,8 @@ def _backups(view: View, command: str, name: str = "") -> Remedy:
     return Remedy("schedule backups", plan) if target else _NO_TARGET
 
 
-def _quorum(voters: dict[str, bool], node_id: str) -> Finding:
-    if sum(is_reachable for key, is_reachable in voters.items() if key != node_id) > len(voters) // 2:
+def _quorum(voters: Mapping[str, bool], lost_ids: Collection[str]) -> Finding:
+    if sum(is_reachable for key, is_reachable in voters.items() if key not in lost_ids) > len(voters) // 2:
         return Finding(Code.QUORUM, Severity.NOTE, "the quorum holds")
     remedy = Remedy("keep three managers", "pyswarm node add --role manager root@HOST")
     if len(voters) > 2:
@@ -256,11 +303,11 @@ def _newest_copy(view: View, volume: Volume) -> _Copy:
     return max(copies, default=_Copy())
 
 
-def _serving_tasks(view: View, node: Node) -> dict[str, list[Task]]:
-    """Return the node's live tasks by the id of their service, without jobs and sidecars."""
+def _serving_tasks(view: View, *nodes: Node) -> dict[str, list[Task]]:
+    """Return the nodes' live tasks by the id of their service, without jobs and sidecars."""
     found: dict[str, list[Task]] = {}
-    for task in view.tasks_of_node(node.id):
-        if _is_serving(task):
+    for node in nodes:
+        for task in filter(_is_serving, view.tasks_of_node(node.id)):
             found.setdefault(task.service_id, []).append(task)
     return found
 
@@ -275,7 +322,7 @@ def _unspread(view: View, rehearsal: Rehearsal, node: Node, lost: Mapping[str, S
     movable = [service for service in services if _has_only_movable_replicas_on(view, service, node)]
     if not movable:
         return []
-    with rehearsal.without(node, has_quorum=True):
+    with rehearsal.without([node], has_quorum=True):
         return sorted(service.spec.name for service in movable if _rebalance_targets(view, service) - {node.id})
 
 

@@ -20,6 +20,7 @@ from core.model import (
     NodeDescription,
     NodeState,
     Service,
+    StoreObject,
     Task,
     TaskState,
 )
@@ -31,6 +32,7 @@ from core.settings.routes import is_router
 from core.settings.service import settings_of as service_settings_of
 from core.settings.task_template import hostname_of
 from core.settings.teams import stack_of
+from core.settings.zones import zone_of
 from manager.allocator.hostnames import SHORT_ID
 from manager.queries.encryption import can_encrypt
 
@@ -90,7 +92,13 @@ def _resolves_to_self(service: Service) -> bool:
 
 
 def peers_of(
-    task: Task, node: Node, ingress: set[str], may_serve: bool, shared: Collection[str] = (), is_former: bool = False
+    task: Task,
+    node: Node,
+    ingress: set[str],
+    may_serve: bool,
+    shared: Collection[str] = (),
+    is_former: bool = False,
+    zone: str = "",
 ) -> dict[str, NetworkPeer]:
     """Return the task's peer in each network; none if the task is not assigned yet or has ended.
 
@@ -117,6 +125,7 @@ def peers_of(
             is_router(task),
             serves_old_clients=is_former and network_id not in ingress,
             responds_to_probes=responds_to_probes(node),
+            zone=zone,
         )
         for network_id, found in addresses.items()
     }
@@ -140,6 +149,7 @@ def peers_of_container(container: AttachedContainer, node: Node) -> dict[str, Ne
             node.id,
             addr,
             names=tuple(dict.fromkeys(name for name in (*own, *aliases.get(network_id, ())) if name)),
+            zone=zone_of(node),
         )
         for network_id, found in addresses.items()
     }
@@ -157,6 +167,10 @@ def reach_of(node: Node) -> tuple[str, bool, str]:
     addr = node.description.data_path_addr if node.description is not None else ""
     hostname = node.description.hostname if node.description is not None else ""
     return addr or node.status.addr, node.status.state is NodeState.DOWN, hostname
+
+
+def prefers_zone(service: StoreObject | None) -> bool:
+    return isinstance(service, Service) and service_settings_of(service.spec).prefers_zone
 
 
 def responds_to_probes(node: Node) -> bool:

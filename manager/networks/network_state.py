@@ -24,11 +24,13 @@ from core.model import (
 )
 from core.settings.network_options import is_encrypted
 from core.settings.routes import is_router
+from core.settings.zones import zone_of
 from manager.networks.network_entries import (
     ProbeRing,
     entries_of,
     peers_of,
     peers_of_container,
+    prefers_zone,
     reach_of,
     responds_to_probes,
     settings_of,
@@ -223,7 +225,11 @@ class NetworkTable:
             network_ids = (reference.network_id for reference in item.spec.task.networks)
             shared = shared_networks(view, item.spec.name, network_ids)
             entries = entries_of(item, self._ingress, shared, old_clients_of(view, item))
-            return self._update_service(item, entries, version)
+            changed = self._update_service(item, entries, version)
+            if event.old is not None and prefers_zone(event.old) != prefers_zone(item):
+                for task in view.tasks_of_service(item.id):
+                    changed |= self._update_task(task, view, version, effect)
+            return changed
         return set()
 
     def _observe_node(self, event: Event, node: Node, view: View, version: int, effect: Effect) -> set[str]:
@@ -285,7 +291,8 @@ class NetworkTable:
         peers = {}
         if view is not None and node is not None:
             works = is_reachable(view, task)
-            peers = peers_of(task, node, self._ingress, works and is_allowed, shared, works and is_former)
+            zone = zone_of(node) if prefers_zone(view.service(task.service_id)) else ""
+            peers = peers_of(task, node, self._ingress, works and is_allowed, shared, works and is_former, zone)
             peers = self._with_tunnel(peers, node)
         self._note_progress(task, self._peers.get(task.id, {}), peers, effect)
         is_withheld = peers and (task.is_bypassed or not is_allowed) and task.desired_state < TaskState.SHUTDOWN
@@ -308,7 +315,7 @@ class NetworkTable:
 
         Clients can connect to published ports through any node.
         """
-        endpoint = NetworkPeer(node.id, node_id=node.id, node_addr=reach_of(node)[0])
+        endpoint = NetworkPeer(node.id, node_id=node.id, node_addr=reach_of(node)[0], zone=zone_of(node))
         own = self._with_tunnel({key: endpoint for key in self._ingress if node.id in self._able(key)}, node)
         changed = {key for key in self._ingress if self._network(key).set_endpoint(node.id, own.get(key), version)}
         for network_id in changed:
@@ -376,7 +383,7 @@ class NetworkTable:
 
 
 def _shown_in_peers(node: Node) -> object:
-    return reach_of(node), tunnel_of(node), responds_to_probes(node)
+    return reach_of(node), tunnel_of(node), responds_to_probes(node), zone_of(node)
 
 
 def _updates_of_all_members(view: View) -> Iterator[Event]:

@@ -10,9 +10,10 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from core.model import Node, Service
+from core.settings.zones import zone_of
 from manager.queries.constraints import label_of
 from manager.queries.tasks import in_order, is_live, may_have
-from manager.scheduler.spread import labels_of
+from manager.scheduler.spread import default_labels, labels_of
 from manager.state.store import Slot, View
 
 _Path = tuple[str, ...]
@@ -60,7 +61,7 @@ class Layout:
     def __init__(self, view: View, service: Service, loads: Mapping[str, int]) -> None:
         self._loads = loads
         placement = service.spec.task.placement
-        labels = labels_of(placement)
+        labels = labels_of(placement) or default_labels(has_zones=any(map(zone_of, view.nodes())))
         self._max_replicas = placement.max_replicas if placement else 0
         self._depths = range(len(labels) + 1)
         self._paths = {node.id: _path(node, labels) for node in view.nodes() if may_have(view, node, service)}

@@ -170,6 +170,8 @@ class Code(StrEnum):
     """Only among the risks: what would be lost with a node's disk."""
     LOG_LIMIT = "log-limit"
     """Only among the risks: logs are not rotated."""
+    ZONES = "zones"
+    """Only among the risks: nodes are far apart, and have no zones."""
 
 
 OF_HOSTS = (Code.HOST, Code.DAEMON, Code.DISK)
@@ -193,10 +195,11 @@ class SubjectKind(StrEnum):
     SERVICE = "service"
     TASK = "task"
     ROUTE = "route"
+    ZONE = "zone"
 
 
 class Subject(NamedTuple):
-    """The object that a finding is about. Routes and stacks have no id."""
+    """The object that a finding is about. Routes, stacks and zones have no id."""
 
     kind: SubjectKind
     name: str = ""

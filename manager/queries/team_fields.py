@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 from core import model
 from core.model.routes import Route
-from core.settings import autoscale, canary, cron, outliers, quorum, ready, sidecars, updates, volumes
+from core.settings import autoscale, canary, cron, outliers, quorum, ready, sidecars, updates, volumes, zones
 from core.settings.label_families import AnyFamily
 
 
@@ -99,6 +99,7 @@ LABELS = {
         ready.FAMILY,
         sidecars.FAMILY,
         updates.FAMILY,
+        zones.FAMILY,
     )
     + " pyswarm.route.* pyswarm.ordered pyswarm.proxy-protocol pyswarm.shared-paths"
     + " pyswarm.one-off pyswarm.one-off-stack pyswarm.one-off-terminal",

@@ -4,6 +4,7 @@ from collections.abc import Callable, Container, Iterator, Mapping
 from itertools import chain, islice
 
 from core.model import Node, NodeState, Task, TaskState
+from core.settings.zones import zone_of
 from manager.queries.impairments import impairment_of
 from manager.queries.pressure import shortages_of
 from manager.queries.tasks import reserved_units
@@ -38,6 +39,7 @@ class Nodes:
         self.under_pressure: set[NodeInfo] = set()
         """The nodes that lack disk space, inodes, memory or process ids."""
         self.impaired: set[NodeInfo] = set()
+        self.with_zone: set[NodeInfo] = set()
 
     def __iter__(self) -> Iterator[NodeInfo]:
         return iter(self._nodes.values())
@@ -99,6 +101,7 @@ class Nodes:
         else:
             info.update(node)
         (self.impaired.add if impairment_of(node) else self.impaired.discard)(info)
+        (self.with_zone.add if zone_of(node) else self.with_zone.discard)(info)
         if shortages_of(node):
             self.under_pressure.add(info)
         else:
@@ -117,6 +120,7 @@ class Nodes:
             pool.remove(info)
         self.suspects.discard(info)
         self.impaired.discard(info)
+        self.with_zone.discard(info)
         self.under_pressure.discard(info)
         self._changed.add(node_id)
 

@@ -9,6 +9,7 @@ from heapq import heapify, heappop, heappush
 from itertools import count
 
 from core.model import Placement
+from core.settings.zones import ZONE
 from manager.queries.constraints import is_label, label_of
 from manager.scheduler.node_info import NodeInfo
 from manager.scheduler.pool import Pool
@@ -97,6 +98,11 @@ class Branch:
                 heappush(self.nodes, (tasks + 1, load + 1, number, node))
                 return node
         return None
+
+
+def default_labels(has_zones: bool) -> tuple[str, ...]:
+    """Return the labels over which a service without preferences is spread."""
+    return (f"node.labels.{ZONE}",) if has_zones else ()
 
 
 def labels_of(placement: Placement | None) -> tuple[str, ...]:

@@ -5,7 +5,7 @@ from pathlib import Path
 from string import Template
 from typing import Any
 
-from core.settings import outliers, quorum, ready, updates, volumes
+from core.settings import outliers, quorum, ready, updates, volumes, zones
 from core.settings.label_families import Family, Setting
 from pyswarm.client.inputs.families import FAMILIES
 from scripts.reference.markdown import code, table
@@ -24,6 +24,7 @@ def blocks() -> Iterator[str]:
         ready=_table(ready.FAMILY),
         updates=_table(updates.FAMILY),
         volumes=_table(volumes.FAMILY),
+        zones=_table(zones.FAMILY),
     )
 
 

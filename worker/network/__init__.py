@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from types import MappingProxyType
 from typing import Protocol
 
 from core.model import DNSConfig, NetworkAck, NetworkUpdate, Subnet, Task
@@ -81,6 +82,11 @@ class Networks(Protocol):
         """The subnets for NodeDescription.host_routes."""
         ...
 
+    @property
+    def far_nodes(self) -> Mapping[str, int]:
+        """The round trips for NodeDescription.far_nodes."""
+        ...
+
     async def apply(self, update: NetworkUpdate) -> NetworkAck:
         """Apply `update`, and return when this node forwards packets as `update` requires.
 
@@ -110,6 +116,7 @@ class NoNetworks:
     encryption_problem = ""
     host_subnets: tuple[str, ...] = ()
     host_routes: tuple[str, ...] = ()
+    far_nodes: Mapping[str, int] = MappingProxyType({})
 
     async def apply(self, update: NetworkUpdate) -> NetworkAck:
         return NetworkAck(version=update.version)

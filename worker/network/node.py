@@ -114,6 +114,10 @@ class NodeNetworks:
         return self._probes.result
 
     @property
+    def far_nodes(self) -> Mapping[str, int]:
+        return self._probes.far_nodes
+
+    @property
     def encryption_problem(self) -> str:
         return self._encryption.problem
 

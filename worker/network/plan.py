@@ -157,13 +157,15 @@ def is_isolated(described: Networks, usable: Networks, node_id: str) -> bool:
     return not others(usable) and len(others(described)) > 1
 
 
-def ingress_network(networks: Networks, unusable: frozenset[str] = frozenset()) -> IngressNetwork | None:
+def ingress_network(
+    networks: Networks, unusable: frozenset[str] = frozenset(), distant: frozenset[str] = frozenset()
+) -> IngressNetwork | None:
     for network in networks.values():
         if network.settings.ingress:
             peers = network.peers.values()
             tasks = {peer.task_id: address for peer in peers for address in peer.addresses if ":" not in address}
             nodes = {peer.node_id: peer.node_addr for peer in peers if not peer.addresses}
-            return IngressNetwork(bridge_name(network.id), device_name(network.id), tasks, nodes, unusable)
+            return IngressNetwork(bridge_name(network.id), device_name(network.id), tasks, nodes, unusable, distant)
     return None
 
 

@@ -13,7 +13,7 @@ from worker.network.engine import Bridges
 from worker.network.host_subnets import overlapping_subnet
 from worker.network.kernel import Kernel, interfaces, own_link
 from worker.network.links import remove_bridges
-from worker.network.peers.steering import Unusable, avoiding
+from worker.network.peers.steering import Unusable, avoiding, distant_tasks
 from worker.network.plan import bridge_name, device_name, ingress_network
 from worker.network.probe import IPV6, features
 from worker.network.state import KnownNetwork, Networks
@@ -53,8 +53,9 @@ class HostSetup:
     async def apply(self, networks: Networks, unusable: Unusable) -> dict[str, str]:
         """Set up exactly `networks`, with clients avoiding `unusable`. The result maps network ids to errors."""
         try:
-            errors = await self._apply(avoiding(networks, unusable))
-            return errors | await self._connect_published_ports(networks, unusable)
+            distant = distant_tasks(networks, self._node_id)
+            errors = await self._apply(avoiding(networks, unusable), distant)
+            return errors | await self._connect_published_ports(networks, unusable, distant)
         except Exception as failure:
             log.exception("cannot set up the networks; retrying")
             self.ready = set()
@@ -79,7 +80,7 @@ class HostSetup:
         has_links = all({bridge_name(key), device_name(key)} <= existing for key in self.ready)
         return has_links and self._kernel.has_dns_link() and self._kernel.has_addresses()
 
-    async def _apply(self, networks: Networks) -> dict[str, str]:
+    async def _apply(self, networks: Networks, distant: Unusable) -> dict[str, str]:
         if self.has_leftovers or self._created - networks.keys():
             # Remove old networks before new ones are created, because a new network can have the subnet of an old one.
             await self._remove_others(networks)
@@ -88,7 +89,8 @@ class HostSetup:
         present = {key: known for key, known in networks.items() if bridge_name(key) in existing}
         for network_id in networks.keys() - present.keys() - errors.keys():
             errors[network_id] = f"its bridge {bridge_name(network_id)} does not exist"
-        errors |= await asyncio.to_thread(self._kernel.apply, present)
+        # Names keep the distant tasks, because programs find each other by them.
+        errors |= await asyncio.to_thread(self._kernel.apply, avoiding(present, distant))
         self.ready = present.keys() - errors.keys()
         errors |= await self._names.publish(present)
         errors |= await asyncio.to_thread(self._kernel.connect_dns, present)
@@ -115,13 +117,14 @@ class HostSetup:
                 errors[network_id] = self.refused[network_id] = str(error)
         return errors
 
-    async def _connect_published_ports(self, networks: Networks, unusable: Unusable) -> dict[str, str]:
+    async def _connect_published_ports(
+        self, networks: Networks, unusable: Unusable, distant: Unusable
+    ) -> dict[str, str]:
         """Pass the ingress network to `on_ingress`. The result maps network ids to errors."""
         if self._on_ingress is None:
             return {}
         used = {key: networks[key] for key in self.ready if networks[key].settings.ingress}
-        unusable_tasks = frozenset(task_id for network_id, task_id in unusable if network_id in used)
-        reason = await self._on_ingress(ingress_network(used, unusable_tasks))
+        reason = await self._on_ingress(ingress_network(used, _tasks_in(used, unusable), _tasks_in(used, distant)))
         self.forwards_ports = bool(used) and not reason
         return dict.fromkeys(used, reason) if reason else {}
 
@@ -152,6 +155,10 @@ async def _remove_bridges(bridges: Bridges, kept: Networks) -> bool:
     used = await bridges.remove_others(kept)
     await asyncio.to_thread(remove_bridges, {bridge_name(key) for key in (*kept, *used)})
     return bool(used)
+
+
+def _tasks_in(networks: Networks, tasks: Unusable) -> frozenset[str]:
+    return frozenset(task_id for network_id, task_id in tasks if network_id in networks)
 
 
 def _check_subnets(network: KnownNetwork, supported: Container[str]) -> None:

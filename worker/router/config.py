@@ -84,6 +84,7 @@ _DEFAULTS = """\
   timeout server 1h
   timeout client-fin 30s
   option abortonclose
+  option allbackups
   option idle-close-on-response
   option redispatch 1
   retries 5
@@ -455,7 +456,8 @@ def server_options(server: Server) -> str:
     # With `port`, a check only connects. Its handshake would lack the host name, which some servers require.
     tls = f" ssl verify none sni req.fhdr(host),field(1,:) port {server.address.partition(':')[2]}"
     protocol = {H2C: " proto h2", HTTPS: tls}.get(server.protocol, "")
-    return f"{server.address} weight {server.weight} {_POOL} {_CHECKS}{protocol}"
+    backup = " backup" if server.is_backup else ""
+    return f"{server.address} weight {server.weight} {_POOL} {_CHECKS}{protocol}{backup}"
 
 
 def _passing_backends() -> Iterator[str]:

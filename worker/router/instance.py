@@ -32,6 +32,7 @@ class Instance:
         self.must_stop = False
         """Whether the container gets its stop signal. A reload would undo the stop."""
         self._peers: tuple[str, ...] = ()
+        self._distant: frozenset[str] = frozenset()
         self._first_layout: Layout | None = None
         self._rejected: dict[str, str] = {}
         """Why HAProxy has rejected certificates, by path."""
@@ -40,21 +41,21 @@ class Instance:
         for process in self.processes:
             process.close()
 
-    async def prepare(self, owner: tuple[int, int], state: RouterState) -> None:
+    async def prepare(self, owner: tuple[int, int], state: RouterState, distant: frozenset[str] = frozenset()) -> None:
         """Write the files for HAProxy's start, unless they exist. Raises OSError."""
         if not folder.is_prepared(self.folder):
-            self._first_layout = layout_of(state, {})
+            self._first_layout = layout_of(state, {}, distant=distant)
             await asyncio.to_thread(folder.prepare, self.folder, owner, self._first_layout)
 
-    async def update(self, state: RouterState, peers: tuple[str, ...]) -> None:
+    async def update(self, state: RouterState, peers: tuple[str, ...], distant: frozenset[str] = frozenset()) -> None:
         """Make HAProxy serve `state`, if it runs. Raises OSError, or ValueError for an unexpected response."""
         process = await self._current()
-        if process is None or (state is self.state and peers == self._peers):
+        if process is None or (state is self.state and (peers, distant) == (self._peers, self._distant)):
             return
         may_reload = not (self.must_stop or process.is_stopping)
         entries = certificates.entries_of(state)
         await self._update_certificates(process, entries)
-        layout = layout_of(state, process.layout.backends if process.layout else {}, peers)
+        layout = layout_of(state, process.layout.backends if process.layout else {}, peers, distant)
         if process.layout and not may_reload:
             layout = replace(layout, settings=process.layout.settings)
         try:
@@ -64,13 +65,13 @@ class Instance:
             is_changed = False
         # The map has changed first, so a route with a new password is closed even if the reload fails.
         if not (is_changed and process.has_rules_for(layout)) and may_reload:
-            await self._reload(process, layout_of(state, {}, peers), entries)
+            await self._reload(process, layout_of(state, {}, peers, distant), entries)
         rejected = (
             RouteError(entries[path].certificate_id, f"HAProxy rejects the certificate: {reason}")
             for path, reason in self._rejected.items()
         )
         self.state, self.errors = state, (*layout.errors, *rejected)
-        self._peers = peers
+        self._peers, self._distant = peers, distant
 
     async def read_traffic(self, unusable: frozenset[str]) -> tuple[list[RouteTraffic], list[RouteSample]]:
         """Return the increases and samples since the last call, and avoid outliers and the tasks `unusable`.

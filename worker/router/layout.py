@@ -19,7 +19,7 @@ cannot match each other's inputs:
 
 import hashlib
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
@@ -59,6 +59,8 @@ class Server(NamedTuple):
     protocol: str
     is_canary: bool
     weight: int
+    is_backup: bool = False
+    """Whether it gets only its sticky clients while another server works."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,8 +117,13 @@ class _Served(NamedTuple):
     page: str
 
 
-def layout_of(state: RouterState, backends: Mapping[RouteId, int], peers: Sequence[str] = ()) -> Layout:
-    """Return the layout for `state` in which routes keep their numbers in `backends`. Wrong values are left out."""
+def layout_of(
+    state: RouterState, backends: Mapping[RouteId, int], peers: Sequence[str] = (), distant: Collection[str] = ()
+) -> Layout:
+    """Return the layout for `state` in which routes keep their numbers in `backends`. Wrong values are left out.
+
+    `distant` has the ids of the tasks outside the router's zone.
+    """
     errors: list[RouteError] = []
     numbers = dict(backends)
     servers: dict[tuple[int, str], Server] = {}
@@ -138,7 +145,7 @@ def layout_of(state: RouterState, backends: Mapping[RouteId, int], peers: Sequen
             by_host.setdefault(route.host, {})[route.path] = (route_id, route)
             number = numbers.setdefault(route_id, len(numbers))
             backend_fields[route_id] = f"route{number}/{_protocol(route)}/{_repeatable(route, usable)}"
-            own = dict(_servers(route, usable, service.canary_share))
+            own = dict(_servers(route, usable, service.canary_share, distant))
             servers.update(((number, name), server) for name, server in own.items())
             # A canary that is avoided would never get enough requests for its rollback.
             if service.avoids_outliers and len(own) > 1 and not any(server.is_canary for server in usable):
@@ -148,7 +155,7 @@ def layout_of(state: RouterState, backends: Mapping[RouteId, int], peers: Sequen
     for key, (route, usable) in fallbacks.items():
         number = numbers.setdefault((FALLBACK, key), len(numbers))
         backend_fields[FALLBACK, key] = f"route{number}/{_protocol(route)}/safe"
-        servers.update(((number, name), server) for name, server in _servers(route, usable, 0))
+        servers.update(((number, name), server) for name, server in _servers(route, usable, 0, distant))
     entries: dict[str, str] = {}
     if peer_servers := _peer_servers(peers):
         number = numbers.setdefault((PEERS, ""), len(numbers))
@@ -285,15 +292,30 @@ def _admits_same_clients(route: Route, other: Route) -> bool:
     return (route.allow, route.password) == (other.allow, other.password)
 
 
-def _servers(route: Route, usable: Sequence[RouteServer], canary_share: int) -> Iterator[tuple[str, Server]]:
+def _servers(
+    route: Route, usable: Sequence[RouteServer], canary_share: int, distant: Collection[str]
+) -> Iterator[tuple[str, Server]]:
     serving = [server for server in usable if _is_port(server.port_for(route))]
     # Routers of all versions must compute the same names.
     protocol_key = HTTPS if route.protocol == HTTPS else route.protocol == H2C
-    for server, weight in _weighted(serving, min(max(canary_share, 0), 100)):
+    share = min(max(canary_share, 0), 100)
+    chosen = [server for server, _ in _weighted(serving, share)]
+    backups = _backups(chosen, distant)
+    active = [server for server in chosen if server.task_id not in backups]
+    others = [server for server in chosen if server.task_id in backups]
+    for server, weight in (*_weighted(active, share), *_weighted(others, share)):
         address = f"{server.address}:{server.port_for(route)}"
         # A server's address and protocol cannot change in HAProxy, so other values need another name.
         name = f"{server.task_id}.{digest(f'{address} {protocol_key}'.encode())[:8]}"
-        yield name, Server(address, route.protocol, server.is_canary, weight)
+        yield name, Server(address, route.protocol, server.is_canary, weight, server.task_id in backups)
+
+
+def _backups(servers: Sequence[RouteServer], distant: Collection[str]) -> set[str]:
+    """Return the ids of the distant tasks, except for those without which a version would lose its share."""
+    versions = {server.is_canary for server in servers}
+    near_versions = {server.is_canary for server in servers if server.task_id not in distant}
+    far = (server for server in servers if server.task_id in distant)
+    return {server.task_id for server in far if len(versions) == 1 or server.is_canary in near_versions}
 
 
 def _weighted(servers: Sequence[RouteServer], share: int) -> list[tuple[RouteServer, int]]:

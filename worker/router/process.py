@@ -13,7 +13,7 @@ from core.words import shortened
 from worker.router import certificates, config, counters, folder, runtime_api, streams
 from worker.router.avoidance import Avoidance
 from worker.router.counters import Row, TrafficKey
-from worker.router.layout import FALLBACK, PEERS, Layout, before_map_change, task_of
+from worker.router.layout import FALLBACK, PEERS, Layout, Server, before_map_change, task_of
 from worker.router.sampling import Sampler
 
 TIMEOUT = 30.0
@@ -49,7 +49,7 @@ class Process:
         self._header_names: frozenset[str] = frozenset()
         self._pages: frozenset[str] = frozenset()
         self._capacity = 0
-        self._is_canary: dict[tuple[int, str], bool] = {}
+        self._known: dict[tuple[int, str], Server] = {}
         """For all servers that the worker has, including the removed ones."""
         self._routes: list[tuple[str, str]] = []
         """By the numbers of their backends."""
@@ -114,7 +114,7 @@ class Process:
 
     async def change(self, layout: Layout) -> bool:
         """Bring the worker to `layout`. Return False, and change nothing, if this needs a reload."""
-        old, known = self.layout, self._is_canary
+        old, known = self.layout, self._known
         if old is None or self.needs_reload or runtime_api.needs_reload(old, layout, self._capacity, known):
             return False
         adding = list(runtime_api.adding_commands(layout, known))
@@ -172,7 +172,7 @@ class Process:
         for item in self._sampler.take(await self.ask(*self._sampler.commands()), asked_at):
             key = item.backend, item.server
             if self._is_counted(key):
-                request = replace(item.request, is_canary=True) if self._is_canary.get(key) else item.request
+                request = replace(item.request, is_canary=True) if self._is_canary(key) else item.request
                 found.setdefault(item.backend, []).append(request)
         return [RouteSample(*self._routes[number], tuple(requests)) for number, requests in found.items()]
 
@@ -205,14 +205,17 @@ class Process:
 
     def _record(self, layout: Layout) -> None:
         self.layout, self._routes = layout, list(layout.backends)
-        self._is_canary.update((key, server.is_canary) for key, server in layout.servers.items())
+        self._known.update(layout.servers)
+
+    def _is_canary(self, key: tuple[int, str]) -> bool:
+        return key in self._known and self._known[key].is_canary
 
     def _is_counted(self, key: tuple[int, str]) -> bool:
         """Return whether the row belongs to a route's traffic. A fallback's requests have been counted as 404."""
         return key[0] < len(self._routes) and self._routes[key[0]][0] not in (FALLBACK, PEERS)
 
     def _traffic_key(self, key: tuple[int, str]) -> TrafficKey:
-        return (*self._routes[key[0]], self._is_canary.get(key, False))
+        return (*self._routes[key[0]], self._is_canary(key))
 
     async def _run(self, commands: Iterable[str]) -> None:
         if response := (await self.ask(*commands)).replace("New server registered.", "").strip():

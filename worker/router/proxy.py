@@ -1,11 +1,12 @@
 """Applies the router state to all router tasks of this node, and reports their acks and traffic."""
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
 from core.logs import logger
+from core.model import IngressNetwork
 from core.model.router_messages import RouteError, RouterAck, RouterState, RouterTraffic
 from worker.router import counters, folder, master
 from worker.router.counters import TrafficKey
@@ -38,6 +39,7 @@ class Proxy:
         self._state: RouterState | None = None
         self._peers: tuple[str, ...] = ()
         self._unusable: frozenset[str] = frozenset()
+        self._distant: frozenset[str] = frozenset()
         self._ack = RouterAck()
         self._refusing: Mapping[TrafficKey, tuple[str, ...]] = {}
         self._former_servers = FormerServers()
@@ -61,17 +63,23 @@ class Proxy:
             self._peers = peers
             self._wake.set()
 
-    def set_unusable(self, task_ids: frozenset[str]) -> None:
-        """Give these tasks no new clients of a route that has other tasks."""
-        if task_ids != self._unusable:
-            self._unusable = task_ids
+    def use_network(self, network: IngressNetwork | None) -> None:
+        """Give the unusable and the distant tasks no new clients of a route that has other tasks."""
+        before = self._unusable, self._distant
+        if network is None:
+            self._unusable = self._distant = frozenset()
+        else:
+            # A task that has ended can leave the network before its route. Counting it as near would need a reload.
+            ended = self._distant.difference(network.tasks).intersection(_servers_of(self._state or RouterState()))
+            self._unusable, self._distant = network.unusable, network.distant | ended
+        if (self._unusable, self._distant) != before:
             self._wake.set()
 
     async def prepare(self, task_id: str, owner: tuple[int, int]) -> None:
         """Fill the task's folder before its container is created. `owner` is HAProxy's user. Raises TaskError."""
         async with self._updating:
             try:
-                await self._instance(task_id).prepare(owner, self._state or RouterState())
+                await self._instance(task_id).prepare(owner, self._state or RouterState(), self._distant)
             except OSError as error:
                 raise TaskError(f"cannot write the router's configuration: {error}") from error
 
@@ -155,7 +163,7 @@ class Proxy:
                 self._instances.pop(task_id).close()
                 continue
             try:
-                await instance.update(state, self._peers)
+                await instance.update(state, self._peers, self._distant)
             except (OSError, ValueError) as error:
                 failures[task_id] = f"cannot update the router: {str(error) or 'timeout'}"
                 if failures[task_id] != self._failures.get(task_id):
@@ -194,9 +202,13 @@ class Proxy:
         instances = self._instances.values()
         errors = [RouteError("", message) for message in self._failures.values()]
         errors += (error for instance in instances for error in instance.errors)
-        busy = self._busy_tasks()
-        busy -= {server.task_id for service in state.services for server in service.servers}
-        fallbacks = [service.fallback for service in state.services if service.fallback is not None]
-        busy -= {server.task_id for fallback in fallbacks for server in fallback.servers}
+        busy = self._busy_tasks().difference(_servers_of(state))
         version = self._ack.version if self._failures else state.version
         return RouterAck(version, tuple(dict.fromkeys(errors)), tuple(sorted(busy)))
+
+
+def _servers_of(state: RouterState) -> Iterator[str]:
+    """Yield the ids of the tasks that get requests, if only for assets."""
+    for service in state.services:
+        fallbacks = service.fallback.servers if service.fallback is not None else ()
+        yield from (server.task_id for server in (*service.servers, *fallbacks))

@@ -1,9 +1,9 @@
 """Writes the commands that bring a running HAProxy to a layout, without a reload."""
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from worker.router.config import MAP, map_lines, server_options
-from worker.router.layout import Layout
+from worker.router.layout import Layout, Server
 
 HAND_OVER = ("experimental-mode on", "set var proc.replaced bool(1)")
 """Makes an old worker pass the further requests of its open connections to the current worker."""
@@ -12,13 +12,15 @@ MAX_COMMAND = 15_000
 _MIN_REMOVED_SERVERS = 200
 
 
-def needs_reload(old: Layout, new: Layout, capacity: int, known: Collection[tuple[int, str]]) -> bool:
+def needs_reload(old: Layout, new: Layout, capacity: int, known: Mapping[tuple[int, str], Server]) -> bool:
     """Return whether commands cannot bring a worker with `capacity` backends and the servers `known` to `new`.
 
     Removed servers stay in a worker, because `del server` can crash HAProxy 2.6 while requests refer to them.
+    No command turns a server into a backup, or back.
     """
     has_leftovers = len(known) > 2 * len(new.servers) + _MIN_REMOVED_SERVERS
-    return old.settings != new.settings or len(new.backends) > capacity or has_leftovers
+    changes_backups = any(known.get(key, server).is_backup != server.is_backup for key, server in new.servers.items())
+    return old.settings != new.settings or len(new.backends) > capacity or has_leftovers or changes_backups
 
 
 def adding_commands(layout: Layout, known: Collection[tuple[int, str]]) -> Iterator[str]:

@@ -24,7 +24,7 @@ from core.model import (
     Task,
     UpdateConfig,
 )
-from core.settings import autoscale, cron, outliers, paths, quorum, ready, socket_mounts, updates
+from core.settings import autoscale, cron, outliers, paths, quorum, ready, socket_mounts, updates, zones
 from core.settings.task_template import expand, templates_of
 from manager.control.validation.checks import check_count, check_duration, check_size
 from manager.control.validation.task import validate_task_spec
@@ -85,6 +85,7 @@ def validate_service_spec(spec: ServiceSpec) -> None:
         updates.SWITCH,
         updates.DRAIN_TIMEOUT,
         updates.END_STREAMS,
+        zones.PREFER_ZONE,
     ):
         if label in spec.task.container.labels:
             raise InvalidArgument(
@@ -94,6 +95,7 @@ def validate_service_spec(spec: ServiceSpec) -> None:
     outliers.FAMILY.read(spec.labels)
     ready.FAMILY.read(spec.labels)
     updates.FAMILY.read(spec.labels)
+    zones.FAMILY.read(spec.labels)
     _validate_socket_label(spec)
     paths.check_labels(spec.labels, [item.target for item in spec.task.container.mounts if item.type is MountType.BIND])
     check_size(spec)

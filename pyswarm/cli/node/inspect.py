@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 import click
 
+from core.clock import MILLISECOND
 from core.units import format_size
 from pyswarm.cli.output.printing import inspect_each, label_lines
 from pyswarm.cli.parsing.commands import command
@@ -70,6 +71,9 @@ def _status(found: api.Node, description: api.NodeDescription) -> Iterator[str]:
 def _network(found: api.Node, description: api.NodeDescription) -> Iterator[str]:
     if tunnel := found.get("Tunnel"):
         yield from _tunnel(tunnel)
+    if far_nodes := description.get("FarNodes"):
+        yield "Round Trips:"
+        yield from (f" {name}:\t\t\t{time // MILLISECOND} ms" for name, time in far_nodes.items())
     if problems := description.get("NetworkProblems"):
         yield "Network Problems:"
         yield from (f" - {problem}" for problem in problems)

@@ -55,15 +55,18 @@ def labelled(findings: Iterable[api.Finding]) -> Iterator[str]:
 
 
 def by_nodes(risks: Iterable[api.Finding]) -> list[tuple[str, api.Finding]]:
-    """Return the risks of nodes, each once, with the names of the nodes that have it. Warnings come first."""
+    """Return the risks of nodes and zones, each once, with the names of those that have it. Warnings come first."""
     groups: dict[tuple[str, str], list[api.Finding]] = {}
     for risk in risks:
-        if risk["Subject"]["Type"] == "node":
+        if risk["Subject"]["Type"] in ("node", "zone"):
             groups.setdefault((risk["Message"], risk.get("Remedy", "")), []).append(risk)
     ordered = sorted(groups.values(), key=lambda same: (not problems_in(same), len(same)))
-    return [
-        (shortened(", ".join(item["Subject"]["Name"] for item in same), _LONGEST_NAMES), same[0]) for same in ordered
-    ]
+    return [(shortened(", ".join(map(_place_of, same)), _LONGEST_NAMES), same[0]) for same in ordered]
+
+
+def _place_of(risk: api.Finding) -> str:
+    subject = risk["Subject"]
+    return f"zone {subject['Name']}" if subject["Type"] == "zone" else subject["Name"]
 
 
 def indented(lines: Iterable[str]) -> list[str]:

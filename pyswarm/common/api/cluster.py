@@ -80,6 +80,7 @@ class NodeDescription(TypedDict, total=False):
     Engine: Engine
     PyswarmVersion: str
     NetworkProblems: list[str]
+    FarNodes: dict[str, int]
     Shortages: list[str]
     DataPlane: str
     TLSInfo: TLSInfo

@@ -137,7 +137,7 @@ class Member:
         )
 
     async def _use_ingress(self, network: IngressNetwork | None) -> str:
-        self._execution.proxy.set_unusable(network.unusable if network is not None else frozenset())
+        self._execution.proxy.use_network(network)
         return await self._ports.use_network(network)
 
     def _new_agent(self, managers: tuple[str, ...], streams: StreamServer) -> Agent:

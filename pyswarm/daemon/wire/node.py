@@ -79,7 +79,7 @@ def _show_takeovers(node: Node) -> list[api.PortTakeover]:
 
 
 def _show_description(description: NodeDescription) -> api.NodeDescription:
-    """Return the description. Only pyswarm has the fields `PyswarmVersion`, `NetworkProblems` and `DataPlane`.
+    """Return the description. Only pyswarm has `PyswarmVersion`, `NetworkProblems`, `FarNodes` and `DataPlane`.
 
     `DataPlane` is left out if the node's kernel forwards published ports. Otherwise it is `relay`, and tasks do not see
     the clients' addresses.
@@ -95,6 +95,7 @@ def _show_description(description: NodeDescription) -> api.NodeDescription:
             Plugins=plugins,
         ),
         **omit_zero(PyswarmVersion=description.version, NetworkProblems=list(description.network_problems)),
+        **omit_zero(FarNodes=dict(sorted(description.far_nodes.items()))),
         **omit_zero(DataPlane="" if _PUBLISHED_PORTS in description.network_features else "relay"),
     }
 

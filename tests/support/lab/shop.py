@@ -24,7 +24,7 @@ _PAUSE = 0.05
 
 
 class Requests:
-    """GET requests, each on a new connection. With `host`, they use HTTPS and this name."""
+    """GET requests, each on a new connection. With `host`, they use this name, and HTTPS unless the port is 80."""
 
     def __init__(self, address: str, port: int, host: str = "", path: str = "/") -> None:
         self.failures: list[str] = []
@@ -57,7 +57,7 @@ class Requests:
         connection = HTTPConnection(self._host or self._address)
         try:
             connection.sock = socket.create_connection((self._address, self._port), 30)
-            if self._host:
+            if self._host and self._port != 80:
                 connection.sock = unverified_tls().wrap_socket(connection.sock, server_hostname=self._host)
             connection.request("GET", self._path)
             response = connection.getresponse()

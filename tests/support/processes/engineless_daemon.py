@@ -5,6 +5,7 @@ No ports are published. PYTHONPATH selects the version of pyswarm, so this file 
 
 import sys
 from functools import cached_property
+from types import MappingProxyType
 from typing import Any
 
 from core.model import IngressAck
@@ -59,6 +60,7 @@ class NoNetworks:
 
     features = problems = host_subnets = host_routes = errors = known = ()
     encryption_problem = ""
+    far_nodes = MappingProxyType({})
     data_path = None
 
     def set_certificate(self, certificate: bytes) -> None: ...

@@ -209,6 +209,15 @@ def published(*tasks: str, port: int = 80, node: str = "node1", **fields: Any) -
     return PublishedPort("service", published_port=port, backends=backends, **fields)
 
 
+@pytest.mark.parametrize(
+    ("distant", "age_of_a", "expected"), [("b", 60, ".2"), ("ab", 60, ".2 .3"), ("", 60, ".2 .3"), ("b", 0, ".3")]
+)
+def test_kernel_prefers_the_tasks_in_its_zone_once_they_have_started(distant, age_of_a, expected) -> None:
+    network = replace(NETWORK, distant=frozenset(distant))
+    (found,) = targets(IngressState(1, (published("a", "b"),)), network, OLD | {"a": age_of_a}, "node1").values()
+    assert [address.removeprefix("10.255.0") for address, _ in found] == expected.split()
+
+
 def test_kernel_forwards_ports_to_addresses_in_the_ingress_network() -> None:
     ports = (published("a", "b"), published(port=81), published("a", port=82, protocol=Protocol.UDP))
     assert targets(IngressState(1, ports), NETWORK, OLD, "node1") == {

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from core.model.network import DataPathState, NetworkPeer
 from core.model.status import MTU_REMEDY, NodeReport, ReportCode
+from core.settings.zones import FAR
 from worker.network.peers.link import Link
 
 
@@ -38,6 +39,18 @@ def judge_encrypted(links: Mapping[NetworkPeer, Link], hostname: str, port: int)
     reaches_nobody = all(link.is_closed for link in links.values())
     closed = tuple(_closed_ports(links, hostname, port)) if reaches_nobody else ()
     return DataPath(DataPathState.CHECKED, problems=(*closed, *_heavy_loss(links, hostname)))
+
+
+def far_nodes(links: Mapping[NetworkPeer, Link], reported: Mapping[str, int]) -> Mapping[str, int]:
+    """Return the round trips to the far partners, by hostname.
+
+    Each report costs an entry of the Raft log. So return `reported` until a round trip differs from it by a quarter.
+    """
+    measured = {peer.probed_host: link.round_trip for peer, link in links.items() if link.round_trip is not None}
+    pairs = ((max(time, FAR), reported.get(name, FAR)) for name, time in measured.items())
+    if all(4 * abs(time - former) <= former for time, former in pairs):
+        return reported
+    return {name: time for name, time in measured.items() if time >= FAR}
 
 
 def _closed_ports(links: Mapping[NetworkPeer, Link], hostname: str, port: int) -> Iterator[NodeReport]:

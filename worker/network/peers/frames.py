@@ -18,8 +18,8 @@ _FIELD_BITS = 128
 """The most that one statement of the packet filter writes."""
 ANY_TASK = (1 << _MASK_BITS) - 1
 """The mask that includes every task."""
-_FRAME = struct.Struct(f"!6s6sHBH{_MASK_BITS // 8}s8s?")
-"""The Ethernet header, and then the kind, the MTU, the mask of tasks, the token, and whether it is large."""
+_FRAME = struct.Struct(f"!6s6sHBH{_MASK_BITS // 8}s8s?Q")
+"""The Ethernet header, and then the kind, the MTU, the mask of tasks, the token, whether it is large, and a time."""
 _ETHERNET_HEADER = 14
 SIZE = _FRAME.size
 TOKEN_SIZE = 8
@@ -45,20 +45,24 @@ class Frame(NamedTuple):
     """In a response: the network's MTU on the responding node."""
     tasks: int = 0
     """In a response: the `task_mask` of the responding node's tasks that have not ended."""
+    sent_at: int = 0
+    """When (ns) the probe was sent, by its sender's system clock."""
+    arrived_at: int = 0
+    """When (ns) the kernel has received the frame. This is not part of its content."""
 
     def packed(self, destination: str, size: int = 0) -> bytes:
         """Return the frame, with its content padded to `size` bytes."""
         header = _bytes_of(destination), _bytes_of(self.source), ETHERTYPE
         mask = self.tasks.to_bytes(_MASK_BITS // 8)
-        packed = _FRAME.pack(*header, self.kind, self.mtu, mask, self.token, self.is_large)
+        packed = _FRAME.pack(*header, self.kind, self.mtu, mask, self.token, self.is_large, self.sent_at)
         return packed.ljust(_ETHERNET_HEADER + size, b"\0")
 
 
-def parse(data: bytes) -> Frame | None:
+def parse(data: bytes, arrived_at: int = 0) -> Frame | None:
     """Return None if the frame is too short, or of an unknown kind."""
     try:
-        _, source, _, kind, mtu, mask, token, is_large = _FRAME.unpack_from(data)
-        return Frame(Kind(kind), source.hex(":"), token, is_large, mtu, int.from_bytes(mask))
+        _, source, _, kind, mtu, mask, token, is_large, sent_at = _FRAME.unpack_from(data)
+        return Frame(Kind(kind), source.hex(":"), token, is_large, mtu, int.from_bytes(mask), sent_at, arrived_at)
     except (struct.error, ValueError):
         return None
 

@@ -28,6 +28,8 @@ _WINDOW = 60
 """The number of probes whose losses are counted."""
 _HEAVY_LOSS = 12
 """A link is lossy from this many losses in the window, until less than half of them are left."""
+_ROUND_TRIPS = 10
+"""The round trip is the least of so many, because a busy node or line only ever adds to it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +49,8 @@ class Link:
     losses: int = 0
     """One bit for each probe of the window, which is set if it was lost."""
     is_lossy: bool = False
+    round_trips: tuple[int, ...] = ()
+    """The last ones (ns)."""
 
     def after(self, seconds: float, frames: Sequence[Frame], has_sent_large: bool, has_leader: bool) -> "Link":
         """Return the link after a probe, and a wait of `seconds` in which `frames` have arrived."""
@@ -70,6 +74,7 @@ class Link:
             unexplained=0.0,
             responses=self.responses + 1,
             only_small=self.only_small + seconds if lacks_large else 0.0,
+            round_trips=(*self.round_trips, responses[0].arrived_at - responses[0].sent_at)[-_ROUND_TRIPS:],
         )
 
     def _counted(self, is_lost: bool) -> "Link":
@@ -80,6 +85,11 @@ class Link:
     @property
     def has_responded(self) -> bool:
         return self.mtu > 0
+
+    @property
+    def round_trip(self) -> int | None:
+        """In ns; None until enough responses have arrived."""
+        return min(self.round_trips) if len(self.round_trips) == _ROUND_TRIPS else None
 
     @property
     def is_in_doubt(self) -> bool:

@@ -3,18 +3,22 @@
 import asyncio
 import os
 import socket
+import struct
+import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, suppress
 from typing import NamedTuple
 
+from core.clock import SECOND
 from core.logs import logger
 from core.model import tunnels
-from core.model.network import node_mac_address
+from core.model.network import NetworkPeer, node_mac_address
 from core.ports import DATA_PATH_PORT
 from worker.network import rtnetlink
 from worker.network.peers import frames
-from worker.network.peers.data_path import DataPath, judge, judge_encrypted
+from worker.network.peers.data_path import DataPath, far_nodes, judge, judge_encrypted
 from worker.network.peers.frames import Device, Frame, Kind
+from worker.network.peers.link import Link
 from worker.network.peers.responder import Responder
 from worker.network.peers.steering import Unusable, alternatives, tasks_on
 from worker.network.peers.tracker import Path, Peers, Target
@@ -22,6 +26,9 @@ from worker.network.plan import device_name
 from worker.network.state import KnownNetwork, Networks
 
 _MOST_READ = 1000
+_SO_TIMESTAMPNS = 35
+"""Lets the kernel note when a frame arrives, because frames are read only at the end of a round."""
+_TIMESTAMP = struct.Struct("@ll")
 
 log = logger("worker.network")
 
@@ -39,6 +46,7 @@ class Prober:
         self, node_id: str, responder: Responder, agent: AgentQueries, on_problems: Callable[[], None]
     ) -> None:
         self.result = DataPath()
+        self.far_nodes: Mapping[str, int] = {}
         self.unusable: Unusable = frozenset()
         self.unusable_changed = asyncio.Event()
         self._node_id = node_id
@@ -102,6 +110,7 @@ class Prober:
     async def run(self) -> None:
         kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK
         with closing(socket.socket(socket.AF_PACKET, kind, socket.htons(frames.ETHERTYPE))) as sock:
+            sock.setsockopt(socket.SOL_SOCKET, _SO_TIMESTAMPNS, 1)
             while True:
                 await self._is_needed.wait()
                 self._update_mask()
@@ -140,7 +149,7 @@ class Prober:
         if device is None:  # this is reported as the network's error
             return
         link = self._peers.links[target.path]
-        probe = Frame(Kind.PROBE, target.source, self._tokens[target.path])
+        probe = Frame(Kind.PROBE, target.source, self._tokens[target.path], sent_at=time.time_ns())
         contents = [probe.packed(target.destination)]
         if target.checks_mtu and link.has_responded:
             # TCP would negotiate the smaller of both MTUs too.
@@ -155,7 +164,7 @@ class Prober:
         arrived: dict[Path, list[Frame]] = {}
         with suppress(BlockingIOError):
             for _ in range(_MOST_READ):
-                frame = frames.parse(sock.recv(frames.SIZE))
+                frame = _read_frame(sock)
                 if frame is not None and (path := self._path_of(frame)) is not None:
                     arrived.setdefault(path, []).append(frame)
         return arrived
@@ -166,13 +175,14 @@ class Prober:
         return self._paths.get(frame.token)
 
     def _judge(self) -> None:
+        links = {partner: self._peers.links[path] for path, partner in self._peers.partners.items()}
+        self.far_nodes = far_nodes(links, self.far_nodes)
         before = self.result
-        self.result = self._find_result()
+        self.result = self._find_result(links)
         if self.result.problems != before.problems:
             self._on_problems()
 
-    def _find_result(self) -> DataPath:
-        links = {partner: self._peers.links[path] for path, partner in self._peers.partners.items()}
+    def _find_result(self, links: Mapping[NetworkPeer, Link]) -> DataPath:
         hostname = os.uname().nodename
         ingress = next((network for network in self._networks.values() if network.settings.ingress), None)
         if ingress is not None and ingress.is_encrypted:
@@ -180,6 +190,12 @@ class Prober:
         port = ingress.settings.data_path_port if ingress is not None else 0
         device = self._devices.get(ingress.id) if ingress is not None else None
         return judge(links, hostname, port or DATA_PATH_PORT, device.mtu if device is not None else 0)
+
+
+def _read_frame(sock: socket.socket) -> Frame | None:
+    data, ancillary, _, _ = sock.recvmsg(frames.SIZE, socket.CMSG_SPACE(_TIMESTAMP.size))
+    seconds, nanoseconds = _TIMESTAMP.unpack(ancillary[0][2])
+    return frames.parse(data, seconds * SECOND + nanoseconds)
 
 
 def _device_of(network_id: str, known: Device | None) -> Device | None:

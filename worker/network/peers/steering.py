@@ -1,4 +1,4 @@
-"""Takes unusable tasks out of the networks' names and virtual IPs."""
+"""Takes unusable and distant tasks out of the networks' names and virtual IPs."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
@@ -25,6 +25,13 @@ def alternatives(network: KnownNetwork) -> Iterator[Sequence[NetworkPeer]]:
 def tasks_on(networks: Networks, node_id: str) -> frozenset[str]:
     peers = (peer for network in networks.values() for peer in network.peers.values())
     return frozenset(peer.task_id for peer in peers if peer.node_id == node_id and peer.service_id)
+
+
+def distant_tasks(networks: Networks, node_id: str) -> Unusable:
+    """Return the tasks outside the node's zone, in the form of `Unusable`. There are none if it has no zone."""
+    peers = [(network.id, peer) for network in networks.values() for peer in network.peers.values()]
+    zone = next((peer.zone for _, peer in peers if peer.node_id == node_id and peer.zone), "")
+    return frozenset((key, peer.task_id) for key, peer in peers if zone and peer.service_id and peer.zone != zone)
 
 
 def avoiding(networks: Networks, unusable: Unusable) -> Networks:

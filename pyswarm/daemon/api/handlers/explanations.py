@@ -47,10 +47,10 @@ async def list_findings(request: web.Request) -> web.StreamResponse:
 
 
 async def list_risks(request: web.Request) -> web.StreamResponse:
-    """Return what the failure of each node would cost, and which precautions the cluster lacks.
+    """Return what the failure of each node and zone would cost, and which precautions the cluster lacks.
 
-    They have the form of `GET /pyswarm/findings`. The `Subject` is the node or the cluster. A warning is a gap that its
-    `Command` closes.
+    They have the form of `GET /pyswarm/findings`. The `Subject` is the node, the zone or the cluster. A warning is a
+    gap that its `Command` or `Remedy` closes.
     """
     cluster = control(request)
     found = await cluster.risks(await cluster.list_nodes({"role": ["manager"]}))

@@ -5,11 +5,14 @@ from dataclasses import replace
 
 import pytest
 
+from core.clock import MILLISECOND
 from core.model import NetworkPeer, NetworkService, NetworkSettings, Subnet
 from core.model.tunnels import Tunnel
 from worker.network.dns.zones import zones
+from worker.network.peers.data_path import far_nodes
 from worker.network.peers.frames import Frame, Kind, includes, parse, task_mask
-from worker.network.peers.steering import avoiding, tasks_on
+from worker.network.peers.link import Link
+from worker.network.peers.steering import avoiding, distant_tasks, tasks_on
 from worker.network.peers.tracker import HANDSHAKE_TIME, NODES_IN_A_ROUND, Path, Peers
 from worker.network.plan import mac_of
 from worker.network.rules import backends
@@ -151,6 +154,40 @@ def test_probes_come_from_a_task_that_the_other_nodes_know() -> None:
     assert {target.source for target in node.peers.targets.values()} == {mac_of(known)}
 
 
+@pytest.mark.parametrize(
+    ("own_zone", "lost", "expected"),
+    [
+        ("north", [], {"n1"}),
+        ("north", ["n1"], {"n2", "n3"}),
+        ("west", [], {"n1", "n2", "n3"}),
+        ("", ["n2"], {"n1", "n3"}),
+    ],
+)
+def test_virtual_ip_leads_to_the_usable_tasks_in_the_zone_if_there_are_any(own_zone, lost, expected) -> None:
+    zoned = (replace(task("web", number), zone=zone) for number, zone in ((1, "north"), (2, "south"), (3, "")))
+    node = Node(network("back", replace(task("api", 0, 1), zone=own_zone), *zoned))
+    node.run(4, lost)
+    found = avoiding(avoiding(node.networks, node.peers.unusable()), distant_tasks(node.networks, "n0"))
+    assert {peer.node_id for peer in found["back"].backends("web")} == expected
+
+
+def test_round_trips_are_reported_if_they_are_long_and_again_only_after_a_large_change() -> None:
+    partner, link, reported = NetworkPeer(probed_host="home"), Link(), {}
+
+    def after(*milliseconds: int) -> dict[str, int]:
+        nonlocal link, reported
+        for time in milliseconds:
+            response = Frame(Kind.RESPONSE, mtu=1450, sent_at=7, arrived_at=7 + time * MILLISECOND)
+            link = link.after(1, [response], has_sent_large=False, has_leader=True)
+            reported = far_nodes({partner: link}, reported)
+        return {name: time // MILLISECOND for name, time in reported.items()}
+
+    assert after(*[500] * 9, 1, *[500] * 9) == {}
+    assert after(160, *[190] * 30) == {"home": 160}
+    assert after(*[300] * 10) == {"home": 300}
+    assert after(1) == {}
+
+
 def test_node_of_an_earlier_version_and_single_tasks_are_not_probed() -> None:
     older = replace(task("web", 1), responds_to_probes=False)
     node = Node(network("back", older, task("web", 2), task("db", 3, 1)))
@@ -186,7 +223,7 @@ def test_encrypted_path_is_probed_only_after_its_handshake() -> None:
 
 
 def test_frames_of_earlier_versions_and_short_ones_are_ignored() -> None:
-    frame = Frame(Kind.RESPONSE, "02:77:00:00:00:01", b"12345678", True, 1450, task_mask(["a"]))
+    frame = Frame(Kind.RESPONSE, "02:77:00:00:00:01", b"12345678", True, 1450, task_mask(["a"]), sent_at=17)
     packed = frame.packed("02:77:00:00:00:02", 1450)
     assert (parse(packed), len(packed)) == (frame, 1464)
     assert parse(packed[:20]) is None

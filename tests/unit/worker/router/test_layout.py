@@ -5,7 +5,7 @@ from dataclasses import replace
 from core.model.router_messages import RoutedService, RouterState, RouteServer
 from core.model.routes import Route
 from worker.router import config, runtime_api
-from worker.router.layout import Layout, layout_of, task_of
+from worker.router.layout import Layout, Server, layout_of, task_of
 
 ROUTE = Route("a.test", port=80)
 OLD, NEW = RouteServer("old", "10.0.0.1"), RouteServer("new", "10.0.0.2", is_canary=True)
@@ -43,5 +43,5 @@ def test_invalid_allow_list_keeps_the_route_closed():
 def test_removed_servers_cause_a_reload_only_when_they_are_many():
     found = layout(OLD)
     for removed, expected in ((100, False), (300, True)):
-        known = [(0, f"task{number}") for number in range(removed)]
+        known = {(0, f"task{number}"): Server("10.0.0.9:80", "", False, 1) for number in range(removed)}
         assert runtime_api.needs_reload(found, found, config.capacity_for(found), known) is expected

@@ -9,6 +9,7 @@ from random import Random
 
 import pytest
 
+from core.model import IngressNetwork
 from core.model.routes import Route
 from tests.support.servers.haproxy import haproxy, node, service
 from worker.router.outliers import Outliers, Reading, Tally
@@ -131,7 +132,7 @@ async def test_haproxy_avoids_unusable_tasks_while_the_route_has_another(node, h
     web = service("web", [Route("a.test", tls="off")], near, far)
 
     async def statuses(*unusable: str) -> set[int]:
-        node.proxy.set_unusable(frozenset(unusable))
+        node.proxy.use_network(IngressNetwork("", "", {}, {}, frozenset(unusable)))
         await node.apply(web)
         return {(await haproxy.curl("http://a.test/")).status for _ in range(4)}
 

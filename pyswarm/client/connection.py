@@ -83,6 +83,9 @@ class Client:
         self._version = version
         self._timeout = timeout
         self._is_checked = False
+        self._level = FIRST
+        self._level_read_at: int | None = None
+        """The `interruptions` at that time. After a further one, another version may respond."""
         self.limit = self._tunnel.limit if self._tunnel else TimeLimit()
         self._failover = Failover(self._tunnel, self.limit)
 
@@ -163,7 +166,9 @@ class Client:
     def feature_level(self) -> int:
         """Return the daemon's feature level (core.levels). Daemons below level 5 do not report it."""
         self._check_engine()
-        return int(self._head_of("GET", "/_ping").getheader(LEVEL_HEADER, FIRST))
+        if self._level_read_at != self.interruptions:
+            self._ping()
+        return self._level
 
     def daemon_time(self) -> float:
         """Return the time on the daemon's clock, in whole seconds since 1970."""
@@ -355,13 +360,18 @@ class Client:
         """Raise FailedPrecondition if another engine listens on the socket."""
         if self._is_checked:
             return
-        server = self._head_of("GET", "/_ping").getheader("Server", "")
+        server = self._ping().getheader("Server", "")
         if name := _OTHER_ENGINES.get(server.partition("/")[0]):
             raise FailedPrecondition(
                 f"{self.host} is the socket of {name}, not of the pyswarm daemon, which listens on "
                 f"unix://{DEFAULT_SOCKET} by default: correct --host or {HOST_VARIABLE}"
             )
         self._is_checked = True
+
+    def _ping(self) -> http.client.HTTPResponse:
+        response = self._head_of("GET", "/_ping")
+        self._level, self._level_read_at = int(response.getheader(LEVEL_HEADER, FIRST)), self.interruptions
+        return response
 
     def _exchange(
         self, connection: UnixConnection, method: str, target: str, body: Body, headers: Headers

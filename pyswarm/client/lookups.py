@@ -11,6 +11,7 @@ from pyswarm.client.errors import FORBIDDEN, ApiError, OperationFailed
 from pyswarm.client.failover import Effect
 from pyswarm.client.workloads import main_of
 from pyswarm.common import api
+from pyswarm.common.node_networks import NODE_NETWORKS, network_id
 
 Supporting = Literal["secrets", "configs", "networks"]
 """The collections of a stack's objects besides its services."""
@@ -33,9 +34,7 @@ def network_names(client: Client) -> dict[str, str]:
     names = {network["Id"]: network["Name"] for network in client.get("/networks")}
     # Services refer to `bridge` and `host` by ids that are the same on all nodes. `/networks` lists other ids for these
     # two networks: the ids in the node's engine.
-    return names | {
-        client.get(path_to("/networks", name), {"scope": "swarm"})["Id"]: name for name in ("bridge", "host")
-    }
+    return names | {network_id(name): name for name in NODE_NETWORKS}
 
 
 def no_such_service(client: Client, reference: str, noun: str = "service") -> str:

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from core.settings.network_options import ENCRYPTED, is_encrypted
 from core.settings.releases import Action
 from core.settings.sidecars import SHARES
-from pyswarm.client.connection import Client, files_path, path_to
+from pyswarm.client.connection import Client, files_path
 from pyswarm.client.deployment.builds import StackBuilds
 from pyswarm.client.deployment.data_checks import check_data
 from pyswarm.client.deployment.desired import DesiredStack, add_ids, with_placeholder_ids
@@ -73,7 +73,7 @@ def plan_stack(
     networks = network_names(client) if existing else {}
     lines = list(needed_builds)
     lines += _new_objects(client, desired, ids, bool(tried))
-    lines += _services(client, desired, existing, ids, networks, options.prune, show_values)
+    lines += _services(desired, existing, ids, networks, options.prune, show_values)
     if tried:
         lines += _repeated_runs(tried, existing)
         lines += [
@@ -125,7 +125,6 @@ def _new_objects(client: Client, desired: DesiredStack, ids: _Ids, is_release: b
 
 
 def _services(
-    client: Client,
     desired: DesiredStack,
     existing: Mapping[str, api.Service],
     ids: _Ids,
@@ -141,7 +140,7 @@ def _services(
             yield from (f"    {field}: {settings}" for field, settings in route_settings(service).items())
             yield from _rights(None, service)
             continue
-        current = client.get(path_to("/services", existing[service["Name"]]["ID"]), {"insertDefaults": False})["Spec"]
+        current = existing[service["Name"]]["Spec"]
         if is_job(current) and not is_cron_job(service):
             current = resumed(current)  # A migration leaves jobs stopped, and every deployment runs them anyway.
         add_ids(service, lambda noun, item: ids[noun].get(item, ""))

@@ -17,8 +17,7 @@ from pyswarm.client.migration.state import ClusterState, Phase, State, labels_of
 from pyswarm.client.migration.tasks import is_live, replicas_of, running_tasks, wanted_count
 from pyswarm.client.stopping import is_job, is_stopped, resumed
 from pyswarm.common import api
-
-_NODE_NETWORKS = ("host", "bridge")
+from pyswarm.common.node_networks import NODE_NETWORKS
 
 
 class Direction(NamedTuple):
@@ -214,7 +213,7 @@ def _linked(cluster: ClusterState, names: Collection[str]) -> Iterator[tuple[str
     """Yield the other services with tasks that depend on these, also indirectly, each with what it shares."""
 
     def resources(name: str) -> set[str]:
-        networks = (f"the network {item}" for item in _networks(cluster, name) if item not in _NODE_NETWORKS)
+        networks = (f"the network {item}" for item in _networks(cluster, name) if item not in NODE_NETWORKS)
         return {*networks, *(f"the data in {item}" for item in written_by(cluster.services[name]["Spec"]))}
 
     def has_tasks(name: str) -> bool:

@@ -11,10 +11,10 @@ from aiohttp import web
 from core.docker.engine_swarm import owns_network
 from manager.control.api import Filters
 from pyswarm.common import api
+from pyswarm.common.node_networks import network_id
 from pyswarm.daemon.http.errors import ApiError
 from pyswarm.daemon.http.request import SCOPE
 from pyswarm.daemon.wire.json_types import ZERO_TIME
-from pyswarm.daemon.wire.network_references import network_id
 from worker.engine_calls.local_engine import EngineGone
 from worker.network.engine import LABEL
 

@@ -3,20 +3,12 @@
 A service can use networks of the cluster, and the networks `host` and `bridge`, which exist on every node.
 """
 
-import hashlib
-
 from core.model import NetworkReference, TaskSpec
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_zero
+from pyswarm.common.node_networks import NODE_NETWORKS, network_id
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.json_types import sorted_by_key
-
-NODE_NETWORKS = ("bridge", "host")
-
-
-def network_id(name: str) -> str:
-    """Return pyswarm's id of a network such as `bridge`. Unlike Docker's id, it is the same on all nodes."""
-    return hashlib.sha256(f"pyswarm network {name}".encode()).hexdigest()
 
 
 def read_networks(fields: list[Fields]) -> tuple[tuple[str, ...], tuple[NetworkReference, ...]]:

@@ -12,12 +12,12 @@ from manager.streams.watch import Selector
 from pyswarm.common import api
 from pyswarm.common.http import json_response
 from pyswarm.common.json_objects import omit_zero
+from pyswarm.common.node_networks import NODE_NETWORKS, network_id
 from pyswarm.daemon.api.history.entries import Entry
 from pyswarm.daemon.api.history.timeline import Stored, history
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import control, moment
 from pyswarm.daemon.wire.json_types import show_time
-from pyswarm.daemon.wire.network_references import NODE_NETWORKS, network_id
 
 DEFAULT_AGE = 3600 * SECOND
 """How far the history reaches back without `since`, in nanoseconds."""

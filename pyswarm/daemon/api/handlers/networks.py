@@ -14,6 +14,7 @@ from manager.networks.attachments import not_attachable
 from manager.queries.lookup import find_network_in
 from pyswarm.common import api
 from pyswarm.common.http import json_response, parse_json, read_body
+from pyswarm.common.node_networks import NODE_NETWORKS
 from pyswarm.daemon.http.errors import ApiError, rpc
 from pyswarm.daemon.http.request import (
     control,
@@ -36,7 +37,6 @@ from pyswarm.daemon.proxy.prune_filter import PruneFilter
 from pyswarm.daemon.proxy.pruning import prune_networks
 from pyswarm.daemon.proxy.swarm_objects import refuse_swarm_network
 from pyswarm.daemon.wire.fields import Fields
-from pyswarm.daemon.wire.network_references import NODE_NETWORKS
 from pyswarm.daemon.wire.networks import read_network_spec, show_endpoints, show_local_endpoints, show_network
 
 

@@ -259,6 +259,8 @@ class Cluster:
             f"the daemon on {name} has ended",
             lambda: not any(" daemon" in c for c in self.host(name).processes().values()),
         )
+        # A killed process loses its command line before its sockets.
+        wait_for(f"the socket of {name} is closed", ignoring_errors(lambda: not self.api(name).is_up()))
 
     def shorten_waits(self) -> None:
         """Restart the managers with shorter waits for lost nodes and failing tasks, until their next restart."""

@@ -158,7 +158,9 @@ def peers_of_container(container: AttachedContainer, node: Node) -> dict[str, Ne
 def _names(task: Task, node: Node) -> tuple[str, ...]:
     container = task.status.container
     short_id = container.container_id[:SHORT_ID] if container and task.status.state is TaskState.RUNNING else ""
-    names = (task.name, hostname_of(task, node.description or NodeDescription()), short_id)
+    # While a prepared task awaits the stop of its predecessor, their common hostname must lead only to that one.
+    hostname = "" if task.replaces else hostname_of(task, node.description or NodeDescription())
+    names = (task.name, hostname, short_id)
     return tuple(dict.fromkeys(name for name in names if name))
 
 

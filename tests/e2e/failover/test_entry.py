@@ -39,6 +39,11 @@ def hosts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 @pytest.fixture
 def balancer(hosts: Cluster) -> Iterator[Balancer]:
     """Yield a balancer, once all nodes work."""
+    hosts.wait_ready(len(NODES))
+    # A router needs to know two others before it can count as cut off.
+    wait_for(
+        "each node has a router", lambda: len({task["NodeID"] for task in hosts.running(ROUTER_NAME)}) == len(NODES)
+    )
     for service in ("shop_web", "entry_keepalived", ROUTER_NAME):
         containers(hosts, service, len(NODES))  # after a reboot, the managers first list the lost tasks as running
         hosts.wait_running(service, len(NODES))

@@ -99,6 +99,16 @@ def test_peer_has_the_addresses_and_names_of_its_container() -> None:
     assert peer(world).node_addr == "192.0.2.7"
 
 
+def test_prepared_task_gets_its_hostname_when_it_may_start() -> None:
+    new = replace(task("a"), spec=TaskSpec(ContainerSpec(hostname="db-{{.Task.Slot}}")))
+    world = World(BACK, node("n1"), replace(new, desired_state=TaskState.READY, replaces="old"))
+    world.updates("n1")
+    assert peer(world).names == ("db.1.a",)
+    world.put(new)
+    world.check("n1")
+    assert peer(world).names == ("db.1.a", "db-1")
+
+
 def test_service_has_its_names_and_virtual_ips_in_each_network() -> None:
     references = (NetworkReference("back", aliases=("sql",)), NetworkReference("front"))
     spec = ServiceSpec("db", task=TaskSpec(networks=references))

@@ -7,13 +7,14 @@ domains are balanced, tasks move to nodes with a lower load: the number of their
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from itertools import product
 from typing import NamedTuple
 
 from core.model import Node, Service
 from core.settings.zones import zone_of
 from manager.queries.constraints import label_of
 from manager.queries.tasks import in_order, is_live, may_have
-from manager.scheduler.spread import default_labels, labels_of
+from manager.scheduler.spread import labels_of
 from manager.state.store import Slot, View
 
 _Path = tuple[str, ...]
@@ -61,10 +62,13 @@ class Layout:
     def __init__(self, view: View, service: Service, loads: Mapping[str, int]) -> None:
         self._loads = loads
         placement = service.spec.task.placement
-        labels = labels_of(placement) or default_labels(has_zones=any(map(zone_of, view.nodes())))
+        labels = labels_of(placement)
         self._max_replicas = placement.max_replicas if placement else 0
         self._depths = range(len(labels) + 1)
         self._paths = {node.id: _path(node, labels) for node in view.nodes() if may_have(view, node, service)}
+        self._zones = {node.id: "" if labels else zone_of(node) for node in view.nodes()}
+        """They decide between nodes with equally many tasks, unless the service has preferences."""
+        self._zone_counts: Counter[str] = Counter()
         self._places: dict[int, _Place] = {}
         self._counts: Counter[_Path] = Counter()
         self._movable: dict[str, set[int]] = defaultdict(set)
@@ -92,7 +96,10 @@ class Layout:
             return here is not None
         part = next(depth for depth in self._depths if there[: depth + 1] != here[: depth + 1]) + 1
         more = self._counts[there[:part]] - self._counts[here[:part]]
-        return more >= 0 or (more == -1 and self._loads[place.former] >= self._loads[place.node_id])
+        if more != -1:
+            return more >= 0
+        gain_of_return = self._zone_gain(here, there)
+        return gain_of_return < 0 or (gain_of_return == 0 and self._loads[place.former] >= self._loads[place.node_id])
 
     def next_move(self, excluded: Collection[str] = (), evens_loads: bool = True) -> Move | None:
         """Return the next move, or None if no move is an improvement. Nodes in `excluded` get no tasks.
@@ -103,7 +110,7 @@ class Layout:
         targets = [
             path for node_id, path in self._paths.items() if node_id not in excluded and not self._is_full(node_id)
         ]
-        load_moves: list[tuple[int, _Path, _Path]] = []
+        load_moves: list[tuple[int, int, _Path, _Path]] = []
         for depth in self._depths:
             fullest, emptiest = self._by_domain(sources, depth), self._by_domain(targets, depth)
             for place in sorted(fullest.keys() & emptiest.keys()):
@@ -112,26 +119,33 @@ class Layout:
                 if self._counts[source[: depth + 1]] - self._counts[target[: depth + 1]] > 1:
                     return self._move(source, target)
                 load_moves += self._load_moves(fullest[place], emptiest[place], depth)
-        gain, source, target = max(load_moves, default=(0, (), ()))
-        return self._move(source, target) if evens_loads and gain > 1 else None
+        zone_gain, load_gain, source, target = max(load_moves, default=(0, 0, (), ()))
+        is_better = zone_gain > 0 or (zone_gain == 0 and evens_loads and load_gain > 1)
+        return self._move(source, target) if is_better else None
 
     def _move(self, source: _Path, target: _Path) -> Move:
         return Move(max(self._movable[source[-1]]), target[-1])
 
     def _load_moves(
         self, sources: Iterable[_Path], targets: Iterable[_Path], depth: int
-    ) -> Iterator[tuple[int, _Path, _Path]]:
-        """Yield (load difference, source, target) for moves that keep a balanced domain balanced.
+    ) -> Iterator[tuple[int, int, _Path, _Path]]:
+        """Yield (zone gain, load difference, source, target) for moves that keep a balanced domain balanced.
 
         The source and the target are nodes in different parts of the domain. The source's part has one task more than
         the target's part, so a move swaps these counts.
         """
         givers, takers = self._by_count(sources, depth), self._by_count(targets, depth)
-        for count, paths in givers.items():
-            if count - 1 in takers:
-                source = max(paths, key=lambda path: self._usage(path, depth + 1))
-                target = min(takers[count - 1], key=lambda path: self._usage(path, depth + 1))
-                yield self._loads[source[-1]] - self._loads[target[-1]], source, target
+        for ((count, _), own), ((lower_count, _), others) in product(givers.items(), takers.items()):
+            if lower_count == count - 1:
+                source = max(own, key=lambda path: self._usage(path, depth + 1))
+                target = min(others, key=lambda path: self._usage(path, depth + 1))
+                load_gain = self._loads[source[-1]] - self._loads[target[-1]]
+                yield self._zone_gain(source, target), load_gain, source, target
+
+    def _zone_gain(self, source: _Path, target: _Path) -> int:
+        """Return a positive number if a move would make the zones more even, and a negative one if less."""
+        own, other = self._zones[source[-1]], self._zones[target[-1]]
+        return 0 if own == other else self._zone_counts[own] - self._zone_counts[other] - 1
 
     def _count(self, slot: int, change: int) -> None:
         place = self._places[slot]
@@ -140,21 +154,23 @@ class Layout:
         if place.movable:
             (self._movable[place.node_id].add if change > 0 else self._movable[place.node_id].discard)(slot)
         if (path := self._paths.get(place.node_id)) is not None:
+            self._zone_counts[self._zones[place.node_id]] += change
             for depth in self._depths:
                 self._counts[path[: depth + 1]] += change
 
     def _is_full(self, node_id: str) -> bool:
         return 0 < self._max_replicas <= self._counts[self._paths[node_id]] + self._leaving[node_id]
 
-    def _usage(self, path: _Path, depth: int) -> tuple[list[int], int, _Path]:
-        """Return a sort key: the task counts from level `depth` down to the node, then the node's load."""
-        return [self._counts[path[: below + 1]] for below in self._depths[depth:]], self._loads[path[-1]], path
+    def _usage(self, path: _Path, depth: int) -> tuple[list[int], int, int, _Path]:
+        """Return a sort key: the task counts from level `depth` down to the node and in its zone, then its load."""
+        counts = [self._counts[path[: below + 1]] for below in self._depths[depth:]]
+        return counts, self._zone_counts[self._zones[path[-1]]], self._loads[path[-1]], path
 
-    def _by_count(self, paths: Iterable[_Path], depth: int) -> Mapping[int, list[_Path]]:
-        """Group the nodes by the task count of their part at level `depth`."""
-        found: dict[int, list[_Path]] = defaultdict(list)
+    def _by_count(self, paths: Iterable[_Path], depth: int) -> Mapping[tuple[int, str], list[_Path]]:
+        """Group the nodes by the task count of their part at level `depth`, and by their zone."""
+        found: dict[tuple[int, str], list[_Path]] = defaultdict(list)
         for path in paths:
-            found[self._counts[path[: depth + 1]]].append(path)
+            found[self._counts[path[: depth + 1]], self._zones[path[-1]]].append(path)
         return found
 
     def _by_domain(self, paths: Iterable[_Path], depth: int) -> Mapping[_Path, list[_Path]]:

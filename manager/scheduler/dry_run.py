@@ -16,7 +16,7 @@ from manager.scheduler.memory import UNMEASURED, MemoryUse
 from manager.scheduler.node_info import NodeInfo
 from manager.scheduler.nodes import Nodes
 from manager.scheduler.requirements import Requirements, RequirementsCache
-from manager.scheduler.spread import default_labels, labels_of, spread, spread_by_labels
+from manager.scheduler.spread import labels_of, spread, spread_by_labels, spread_over_zones
 from manager.state.store import View
 
 HEADROOM = 1.1
@@ -144,8 +144,10 @@ class DryRun:
         copies = partial(self._nodes.copies, (task.service_id, task.is_on_trial))
         short = (self._nodes.get(node_id) for node_id in self.available if self._is_short(node_id, demand))
         penalties = dict.fromkeys(filter(None, short), 1)
-        if labels := labels_of(task.spec.placement) or default_labels(has_zones=bool(self._nodes.with_zone)):
+        if labels := labels_of(task.spec.placement):
             candidates = spread_by_labels(pool, self._nodes, copies, penalties, labels, pool.admits)
+        elif self._nodes.with_zone:
+            candidates = spread_over_zones(pool, self._nodes, copies, penalties, pool.admits)
         else:
             candidates = spread(pool, copies, penalties, 1)
         return next(filter(pool.admits, candidates), None)

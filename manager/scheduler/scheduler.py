@@ -27,7 +27,7 @@ from manager.scheduler.pool import Pool
 from manager.scheduler.queue import Batch, Queue, key_of
 from manager.scheduler.requirements import Requirements, RequirementsCache, features_of, special_features
 from manager.scheduler.sidecars import describe_group, joint_requirements, unplaced_sidecars
-from manager.scheduler.spread import Penalties, default_labels, labels_of, spread, spread_by_labels, stay
+from manager.scheduler.spread import Penalties, labels_of, spread, spread_by_labels, spread_over_zones, stay
 from manager.state.store import Event, EventKind, Transaction, View
 
 MAX_TASKS = 200
@@ -350,7 +350,7 @@ class Scheduler:
     def _pool(self, batch: Batch, penalties: Penalties, tx: Transaction, wanted: int) -> Pool:
         """Return a pool that contains the best nodes for `wanted` tasks, or else all suitable nodes."""
         if not batch.node_id:
-            if not self._labels_for(batch):
+            if not batch.preferences and not self._nodes.with_zone:
                 found = self._nodes.lightest(batch.requirements, batch.group, wanted, penalties)
                 for info in found:
                     self._refresh(info, tx)
@@ -376,16 +376,15 @@ class Scheduler:
 
         if batch.node_id:
             candidates = stay(pool)
-        elif labels := self._labels_for(batch):
-            candidates = spread_by_labels(pool, self._nodes, copies, penalties, labels, can_take)
+        elif batch.preferences:
+            candidates = spread_by_labels(pool, self._nodes, copies, penalties, batch.preferences, can_take)
+        elif self._nodes.with_zone:
+            candidates = spread_over_zones(pool, self._nodes, copies, penalties, can_take)
         else:
             candidates = spread(pool, copies, penalties, wanted)
         for info in candidates:
             if can_take(info):
                 yield info
-
-    def _labels_for(self, batch: Batch) -> Sequence[str]:
-        return batch.preferences or default_labels(has_zones=bool(self._nodes.with_zone))
 
     def _penalties(self, batch: Batch, view: View, now: int, full: Collection[NodeInfo] = ()) -> Penalties:
         """Return the nodes that are `full`, under pressure or impaired, or where the batch's tasks have just failed."""

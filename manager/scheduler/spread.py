@@ -100,11 +100,6 @@ class Branch:
         return None
 
 
-def default_labels(has_zones: bool) -> tuple[str, ...]:
-    """Return the labels over which a service without preferences is spread."""
-    return (f"node.labels.{ZONE}",) if has_zones else ()
-
-
 def labels_of(placement: Placement | None) -> tuple[str, ...]:
     """Return the preferences that name a label. As in Swarm, other preferences have no effect."""
     return tuple(filter(is_label, placement.preferences)) if placement is not None else ()
@@ -126,6 +121,29 @@ def spread_by_labels(
         root = _tree(pool, nodes, copies(), skip, labels)
         while (found := root.take(can_take)) is not None:
             yield found
+
+
+def spread_over_zones(
+    pool: Pool, nodes: Iterable[NodeInfo], copies: Copies, penalties: Penalties, can_take: CanTake
+) -> Iterator[NodeInfo]:
+    """Yield nodes like `spread`. Among nodes with equally many tasks, those in the zone with the fewest come first.
+
+    An even spread over the zones would put half of the replicas on a single server at home.
+    """
+    for skip in _skipped_in_turn(penalties):
+        zones = _tree(pool, nodes, copies(), skip, [f"node.labels.{ZONE}"]).branches.values()
+        while with_nodes := [zone for zone in zones if zone.nodes]:
+            zone = min(with_nodes, key=_order_of_zone)
+            tasks, load, number, node = heappop(zone.nodes)
+            if can_take(node):
+                zone.tasks += 1
+                heappush(zone.nodes, (tasks + 1, load + 1, number, node))
+                yield node
+
+
+def _order_of_zone(zone: Branch) -> tuple[int, int, int]:
+    tasks_of_node, load, _, _ = zone.nodes[0]
+    return tasks_of_node, zone.tasks, load
 
 
 def _tree(

@@ -1,6 +1,12 @@
 """What the leader does with the nodes' zones: it tells the nodes, spreads tasks, and predicts the loss of a zone."""
 
+from collections import Counter
 from dataclasses import replace
+from itertools import permutations
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from core.clock import MILLISECOND
 from core.model import NodeSpec, Placement, Service, ServiceSpec
@@ -30,15 +36,25 @@ def test_nodes_learn_of_a_new_zone_and_of_a_service_that_ignores_zones():
     assert peer(world, "a", node_id="n2").zone == ""
 
 
-def test_replicas_spread_over_zones_unless_the_service_has_preferences():
+@pytest.mark.parametrize(("replicas", "at_home"), [(2, 1), (5, 1), (6, 2), (10, 2)])
+def test_each_zone_gets_a_replica_first_but_no_node_gets_two_while_another_has_none(replicas: int, at_home: int):
     stage = Scheduling()
-    put_nodes(stage, 3, rack="1", **{ZONE: "north"})
-    put_nodes(stage, 1, rack="1", **{ZONE: "south"})
-    stage.waiting("plain", 4)
-    stage.waiting("own", 4, preferences=[RACK])
+    put_nodes(stage, 4, **{ZONE: "rented"})
+    put_nodes(stage, 1, **{ZONE: "home"})
+    stage.waiting("web", replicas)
     stage.run()
-    assert by_label(stage, "plain", ZONE) == {("north",): 2, ("south",): 2}
-    assert by_label(stage, "own", ZONE) == {("north",): 3, ("south",): 1}
+    assert by_label(stage, "web", ZONE) == {("rented",): replicas - at_home, ("home",): at_home}
+    assert len(stage.where("web")) == min(replicas, 5)
+
+
+def test_preferences_replace_the_zones():
+    stage = Scheduling()
+    put_nodes(stage, 1, rack="1", **{ZONE: "north"})
+    put_nodes(stage, 1, rack="2", **{ZONE: "north"})
+    put_nodes(stage, 2, rack="2", **{ZONE: "south"})
+    stage.waiting("web", 6, preferences=[RACK])
+    stage.run()
+    assert by_label(stage, "web", "rack") == {("1",): 3, ("2",): 3}
 
 
 def with_zones(**zones: str) -> VolumeCluster:
@@ -77,12 +93,17 @@ def test_standby_copy_in_the_zone_of_its_volume_is_a_warning():
     assert (warnings(place), warnings(third)) == (["volume data has no copy outside the zone"], [])
 
 
-def test_rebalance_follows_new_zones():
-    tx, service = deploy({"a1": 2, "a2": 2, "b1": 2})
-    assert moves(tx, service)[0] == 0
+@given(st.fixed_dictionaries({name: st.integers(0, 3) for name in ("a1", "a2", "a3", "b1", "c1", "c2")}))
+def test_rebalance_evens_the_nodes_and_then_the_zones(counts: dict[str, int]):
+    tx, service = deploy(counts)
     for item in list(tx.nodes()):
         tx.change(item, spec=NodeSpec(labels={ZONE: item.id[0]}))
-    assert moves(tx, service)[1]["b1"] == 3
+    _, after = moves(tx, service)
+    zones = Counter(name[0] for name in after.elements())
+    for source, target in permutations(counts, 2):
+        assert after[source] - after[target] <= 1
+        if after[source] > after[target]:
+            assert zones[source[0]] - zones[target[0]] <= 1
 
 
 def test_zone_with_all_nodes_is_no_risk_of_its_own():

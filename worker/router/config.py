@@ -74,10 +74,12 @@ _ROOM_FOR_HEADERS = """\
   tune.bufsize 36864
   tune.maxrewrite 5120
 """
+# Without `timeout check`, each check of a task that is gone would wait for the whole interval between checks.
 _DEFAULTS = """\
   mode http
   balance roundrobin
   timeout connect 2s
+  timeout check 2s
   timeout http-request 30s
   timeout http-keep-alive 65s
   timeout client 1h

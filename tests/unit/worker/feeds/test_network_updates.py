@@ -34,6 +34,7 @@ class SlowNetworks:
         self.failures = failures
         self.features = ("overlay",)
         self.known = self.problems = self.host_subnets = self.host_routes = ()
+        self.far_nodes = {}
         self.encryption_problem = ""
 
     async def apply(self, update):

@@ -54,6 +54,7 @@ RUNS = {
     "changes": "changes",
     "networks": "networks --rounds 3 --only tasks --only published --only names",
     "lost_node": "lost_node --rounds 2",
+    "tunnel": "tunnel",
     "relay": "relay --seconds 2",
     "raft": "raft --rounds 3 --seconds 2 --kills 10 --only one_client --only many_clients --only fail_over",
     "volumes": "volumes --link 1000",

@@ -25,7 +25,7 @@ from typing import Any, NamedTuple
 from core.errors import InvalidArgument
 from core.ports import DNS_PORT, RELAY_PORT
 
-VERSION = 5
+VERSION = 6
 """The version of the relay. If a running relay has another version, the daemon replaces it."""
 MAX_MESSAGE = 32 * 1024 * 1024
 

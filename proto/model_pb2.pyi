@@ -2136,6 +2136,7 @@ class Node(_message.Message):
     RETURNED_AT_FIELD_NUMBER: _builtins.int
     ENGINE_RETURNED_AT_FIELD_NUMBER: _builtins.int
     CLOCK_DIFFERENCE_FIELD_NUMBER: _builtins.int
+    NAT_ADDRESS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     role: _builtins.int
     certificate_expires_at: _builtins.int
@@ -2145,6 +2146,7 @@ class Node(_message.Message):
     machine_id: _builtins.str
     engine_returned_at: _builtins.int
     clock_difference: _builtins.int
+    nat_address: _builtins.str
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -2196,10 +2198,11 @@ class Node(_message.Message):
         returned_at: _abc.Iterable[_builtins.int] | None = ...,
         engine_returned_at: _builtins.int = ...,
         clock_difference: _builtins.int = ...,
+        nat_address: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["description", b"description", "manager", b"manager", "meta", b"meta", "spec", b"spec", "status", b"status", "tunnel", b"tunnel", "volumes", b"volumes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_due", b"certificate_due", "certificate_expires_at", b"certificate_expires_at", "certificate_issuer", b"certificate_issuer", "clock_difference", b"clock_difference", "clones", b"clones", "description", b"description", "engine_returned_at", b"engine_returned_at", "id", b"id", "machine_id", b"machine_id", "manager", b"manager", "meta", b"meta", "network_errors", b"network_errors", "never_manager", b"never_manager", "port_errors", b"port_errors", "returned_at", b"returned_at", "role", b"role", "route_errors", b"route_errors", "spec", b"spec", "status", b"status", "tunnel", b"tunnel", "unreachable_peers", b"unreachable_peers", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_due", b"certificate_due", "certificate_expires_at", b"certificate_expires_at", "certificate_issuer", b"certificate_issuer", "clock_difference", b"clock_difference", "clones", b"clones", "description", b"description", "engine_returned_at", b"engine_returned_at", "id", b"id", "machine_id", b"machine_id", "manager", b"manager", "meta", b"meta", "nat_address", b"nat_address", "network_errors", b"network_errors", "never_manager", b"never_manager", "port_errors", b"port_errors", "returned_at", b"returned_at", "role", b"role", "route_errors", b"route_errors", "spec", b"spec", "status", b"status", "tunnel", b"tunnel", "unreachable_peers", b"unreachable_peers", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2243,24 +2246,57 @@ class TunnelReport(_message.Message):
     KEY_FIELD_NUMBER: _builtins.int
     NEXT_KEY_FIELD_NUMBER: _builtins.int
     UNREACHABLE_FIELD_NUMBER: _builtins.int
+    UNCONNECTED_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
     key: _builtins.bytes
     next_key: _builtins.bytes
+    error: _builtins.str
     @_builtins.property
     def unreachable(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def unconnected(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
         key: _builtins.bytes = ...,
         next_key: _builtins.bytes = ...,
         unreachable: _abc.Iterable[_builtins.str] | None = ...,
+        unconnected: _abc.Iterable[_builtins.str] | None = ...,
+        error: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "next_key", b"next_key", "unreachable", b"unreachable"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "key", b"key", "next_key", b"next_key", "unconnected", b"unconnected", "unreachable", b"unreachable"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___TunnelReport: _TypeAlias = TunnelReport  # noqa: Y015
+
+@_typing.final
+class Conversion(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STAGE_FIELD_NUMBER: _builtins.int
+    AWAITED_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    stage: _builtins.int
+    error: _builtins.str
+    @_builtins.property
+    def awaited(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        stage: _builtins.int = ...,
+        awaited: _abc.Iterable[_builtins.str] | None = ...,
+        error: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited", b"awaited", "error", b"error", "stage", b"stage"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Conversion: _TypeAlias = Conversion  # noqa: Y015
 
 @_typing.final
 class NetworkAddress(_message.Message):
@@ -3301,6 +3337,7 @@ class Cluster(_message.Message):
     FORMER_HEARTBEAT_PERIOD_FIELD_NUMBER: _builtins.int
     HEARTBEAT_LOWERED_AT_FIELD_NUMBER: _builtins.int
     TIME_FIELD_NUMBER: _builtins.int
+    CONVERSION_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     unlock_key: _builtins.bytes
     level: _builtins.int
@@ -3324,6 +3361,8 @@ class Cluster(_message.Message):
     def former_nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeSpec]: ...
     @_builtins.property
     def time(self) -> Global___ClusterTime: ...
+    @_builtins.property
+    def conversion(self) -> Global___Conversion: ...
     def __init__(
         self,
         *,
@@ -3342,10 +3381,11 @@ class Cluster(_message.Message):
         former_heartbeat_period: _builtins.int = ...,
         heartbeat_lowered_at: _builtins.int = ...,
         time: Global___ClusterTime | None = ...,
+        conversion: Global___Conversion | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "root_ca", b"root_ca", "spec", b"spec", "time", b"time"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["conversion", b"conversion", "meta", b"meta", "root_ca", b"root_ca", "spec", b"spec", "time", b"time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "data_path_port", b"data_path_port", "former_heartbeat_period", b"former_heartbeat_period", "former_nodes", b"former_nodes", "heartbeat_lowered_at", b"heartbeat_lowered_at", "id", b"id", "level", b"level", "meta", b"meta", "removed_nodes", b"removed_nodes", "restored_at", b"restored_at", "root_ca", b"root_ca", "spec", b"spec", "subnet_size", b"subnet_size", "time", b"time", "unlock_key", b"unlock_key"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "conversion", b"conversion", "data_path_port", b"data_path_port", "former_heartbeat_period", b"former_heartbeat_period", "former_nodes", b"former_nodes", "heartbeat_lowered_at", b"heartbeat_lowered_at", "id", b"id", "level", b"level", "meta", b"meta", "removed_nodes", b"removed_nodes", "restored_at", b"restored_at", "root_ca", b"root_ca", "spec", b"spec", "subnet_size", b"subnet_size", "time", b"time", "unlock_key", b"unlock_key"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3456,10 +3496,12 @@ class Network(_message.Message):
     SUBNETS_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
     REMOVED_FIELD_NUMBER: _builtins.int
+    IS_CONVERTED_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     vni: _builtins.int
     error: _builtins.str
     removed: _builtins.bool
+    is_converted: _builtins.bool
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -3476,10 +3518,11 @@ class Network(_message.Message):
         subnets: _abc.Iterable[Global___Subnet] | None = ...,
         error: _builtins.str = ...,
         removed: _builtins.bool = ...,
+        is_converted: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "id", b"id", "meta", b"meta", "removed", b"removed", "spec", b"spec", "subnets", b"subnets", "vni", b"vni"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "id", b"id", "is_converted", b"is_converted", "meta", b"meta", "removed", b"removed", "spec", b"spec", "subnets", b"subnets", "vni", b"vni"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -5077,6 +5120,8 @@ class NetworkSettings(_message.Message):
     LABELS_FIELD_NUMBER: _builtins.int
     ATTACHABLE_FIELD_NUMBER: _builtins.int
     CREATED_AT_FIELD_NUMBER: _builtins.int
+    IS_CONVERTED_FIELD_NUMBER: _builtins.int
+    IS_CONVERTING_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     vni: _builtins.int
     internal: _builtins.bool
@@ -5085,6 +5130,8 @@ class NetworkSettings(_message.Message):
     attachable: _builtins.bool
     created_at: _builtins.int
     """ns since 1970"""
+    is_converted: _builtins.bool
+    is_converting: _builtins.bool
     @_builtins.property
     def subnets(self) -> _containers.RepeatedCompositeFieldContainer[Global___Subnet]: ...
     @_builtins.property
@@ -5104,10 +5151,12 @@ class NetworkSettings(_message.Message):
         labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         attachable: _builtins.bool = ...,
         created_at: _builtins.int = ...,
+        is_converted: _builtins.bool = ...,
+        is_converting: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachable", b"attachable", "created_at", b"created_at", "data_path_port", b"data_path_port", "ingress", b"ingress", "internal", b"internal", "labels", b"labels", "name", b"name", "options", b"options", "subnets", b"subnets", "vni", b"vni"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachable", b"attachable", "created_at", b"created_at", "data_path_port", b"data_path_port", "ingress", b"ingress", "internal", b"internal", "is_converted", b"is_converted", "is_converting", b"is_converting", "labels", b"labels", "name", b"name", "options", b"options", "subnets", b"subnets", "vni", b"vni"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -5130,6 +5179,8 @@ class NetworkPeer(_message.Message):
     SERVES_OLD_CLIENTS_FIELD_NUMBER: _builtins.int
     RESPONDS_TO_PROBES_FIELD_NUMBER: _builtins.int
     ZONE_FIELD_NUMBER: _builtins.int
+    IS_BEHIND_NAT_FIELD_NUMBER: _builtins.int
+    RELAY_ADDR_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     node_id: _builtins.str
     node_addr: _builtins.str
@@ -5140,6 +5191,8 @@ class NetworkPeer(_message.Message):
     serves_old_clients: _builtins.bool
     responds_to_probes: _builtins.bool
     zone: _builtins.str
+    is_behind_nat: _builtins.bool
+    relay_addr: _builtins.str
     @_builtins.property
     def addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -5162,10 +5215,12 @@ class NetworkPeer(_message.Message):
         serves_old_clients: _builtins.bool = ...,
         responds_to_probes: _builtins.bool = ...,
         zone: _builtins.str = ...,
+        is_behind_nat: _builtins.bool = ...,
+        relay_addr: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["tunnel", b"tunnel"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "is_router", b"is_router", "names", b"names", "node_addr", b"node_addr", "node_id", b"node_id", "probed_host", b"probed_host", "responds_to_probes", b"responds_to_probes", "serves_old_clients", b"serves_old_clients", "service_id", b"service_id", "serving", b"serving", "task_id", b"task_id", "tunnel", b"tunnel", "zone", b"zone"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "is_behind_nat", b"is_behind_nat", "is_router", b"is_router", "names", b"names", "node_addr", b"node_addr", "node_id", b"node_id", "probed_host", b"probed_host", "relay_addr", b"relay_addr", "responds_to_probes", b"responds_to_probes", "serves_old_clients", b"serves_old_clients", "service_id", b"service_id", "serving", b"serving", "task_id", b"task_id", "tunnel", b"tunnel", "zone", b"zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

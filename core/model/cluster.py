@@ -7,6 +7,7 @@ from core.levels import LEVEL
 from core.model.backups import owner_name
 from core.model.meta import Meta
 from core.model.spec import ClusterSpec, NodeSpec
+from core.model.tunnels import Conversion
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +78,8 @@ class Cluster:
     """When (ns) the heartbeat period was last lowered; 0 if never."""
     time: ClusterTime | None = None
     """None until the first step of the clock or cold start."""
+    conversion: Conversion | None = None
+    """None unless networks are being encrypted, or the last attempt has failed."""
 
     @property
     def backup_tag(self) -> str:

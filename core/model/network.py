@@ -8,6 +8,8 @@ from hashlib import sha256
 from core.model.meta import Meta
 from core.model.tunnels import Tunnel, TunnelReport
 
+DEVICE_PREFIX = "pvx"
+"""The names of the VXLAN devices begin with this."""
 PROBES = "probe-responses"
 """The network feature of a node whose kernel responds to probes. Versions before 0.7.0 have other probes."""
 
@@ -79,6 +81,8 @@ class Network:
     """Why the allocator cannot assign a subnet."""
     removed: bool = False
     """Whether a user has removed the network. The object is deleted after the network's last task has ended."""
+    is_converted: bool = False
+    """Whether the network was plain before it was encrypted. Its containers keep the MTU of a plain network."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,6 +124,9 @@ class NetworkSettings:
     """This and the next two fields are only shown to users."""
     attachable: bool = False
     created_at: int = 0
+    is_converted: bool = False
+    is_converting: bool = False
+    """Whether nodes accept both plain and encrypted packets. `options` decides which kind they send."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,7 +152,7 @@ class NetworkPeer:
     is_router: bool = False
     """Whether the container may open connections in the ingress network."""
     tunnel: Tunnel | None = None
-    """The tunnel of the peer's node, only in encrypted networks. There, a peer without a tunnel gets no packets."""
+    """The tunnel of the peer's node, only in networks that use tunnels. Encrypted packets need it."""
     probed_host: str = ""
     """If set, the peer is the node with this hostname, and exchanges probes with the node that receives the peer."""
     serves_old_clients: bool = False
@@ -154,6 +161,10 @@ class NetworkPeer:
     """Whether the peer's node does. It is set only for tasks and partners."""
     zone: str = ""
     """The zone of the peer's node. It is empty for partners, and for the tasks of a service that ignores zones."""
+    is_behind_nat: bool = False
+    """Whether the peer's node is. It is set only for ingress endpoints and partners."""
+    relay_addr: str = ""
+    """The advertised address of a partner."""
 
     @property
     def is_ingress_endpoint(self) -> bool:

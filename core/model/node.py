@@ -50,6 +50,8 @@ class Node:
     """The last time (ns) at which the node came back after a failure of its engine."""
     clock_difference: int = 0
     """How far (ns) the node's clock is ahead of the leader's; 0 if they differ by a few seconds at most."""
+    nat_address: str = ""
+    """The address from which the node has connected to the leader, unless it is one of the host's own."""
 
     @property
     def has_hung_disk(self) -> bool:

@@ -36,6 +36,8 @@ class ReportCode(StrEnum):
     """Like DATA_PATH, but small packets pass."""
     PACKET_LOSS = "packet-loss"
     """Like DATA_PATH, but some packets pass."""
+    RELAY_PORT = "relay-port"
+    """This node cannot connect to the relays of the nodes with the `ids`."""
 
 
 LINK_FAULTS = (ReportCode.LARGE_PACKETS, ReportCode.DATA_PATH)

@@ -7,9 +7,13 @@ A node replaces its key in four steps, so that no packet waits for a repeated ha
    `may_switch`.
 3. The node switches, and reports the new key as its only one. It still accepts packets to its old address.
 4. The peers send to the new address, and remove the old key.
+
+A running cluster converts its plain networks in the stages of `ConversionStage`. The leader begins a stage when all
+nodes have applied the one before, so no node sends what another does not accept.
 """
 
 from dataclasses import dataclass
+from enum import IntEnum
 
 WIREGUARD = "wireguard"
 """The network feature of a node that can encrypt. Leaders of version 0.2.0 would accept the name `encrypted`, and then
@@ -22,6 +26,8 @@ ADDRESSES = "100.64.0.0/10"
 """The range of tunnel addresses. They exist only in the tunnel's network namespace."""
 KEY_SIZE = 32
 """In bytes."""
+ENCRYPT_COMMAND = "pyswarm update --encrypt-networks"
+PLAIN_IN_PUBLIC = "networks are not encrypted, so their traffic crosses the internet in plain text"
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,3 +51,38 @@ class TunnelReport:
     next_key: bytes = b""
     unreachable: tuple[str, ...] = ()
     """The ids of the nodes with which handshakes fail."""
+    unconnected: tuple[str, ...] = ()
+    """While a conversion checks the nodes: the ids of those with which no handshake has succeeded yet."""
+    error: str = ""
+    """Why the node cannot set up its tunnel."""
+
+
+class ConversionStage(IntEnum):
+    NONE = 0
+    CHECKING = 1
+    """Nodes set up their tunnels and accept packets from them, but still send plain packets. This can be undone."""
+    SWITCHING = 2
+    """Nodes send through their tunnels, but still accept plain packets."""
+    CLOSING = 3
+    """Nodes remove their devices for plain packets."""
+
+
+@dataclass(frozen=True, slots=True)
+class Conversion:
+    """The progress of `update --encrypt-networks`."""
+
+    stage: ConversionStage = ConversionStage.NONE
+    awaited: tuple[str, ...] = ()
+    """The hostnames of the first nodes for which the stage has waited unusually long."""
+    error: str = ""
+    """Why the last check has failed. The stage is then NONE."""
+
+
+def tunnel_remedy(both_behind_nat: bool) -> str:
+    """Return what to do if a node's handshakes with the nodes that a message has just named fail."""
+    if both_behind_nat:
+        return (
+            f"both sides are behind a NAT, so forward UDP port {PORT} to one of them, or connect the nodes through a "
+            "VPN (see docs/guides/several-places.md)"
+        )
+    return f"open UDP port {PORT} on these nodes, in the provider's firewall (security group) and on the hosts"

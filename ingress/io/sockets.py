@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 
 from core.clock import MILLISECOND, SECOND
 from core.host_addresses import ANY_IPV4, ANY_IPV6
+from core.transport.bulk import new_socket
 from ingress.io.capacity import Capacity
 from ingress.io.loop import BROKEN, READ, WRITE, Loop
 
@@ -58,13 +59,13 @@ Dialled = Callable[[socket.socket | None], None]
 class Dial:
     """A non-blocking attempt to connect. It calls `done` once, and never from the constructor."""
 
-    def __init__(self, loop: Loop, address: str, port: int, done: Dialled) -> None:
+    def __init__(self, loop: Loop, address: str, port: int, done: Dialled, is_overlay: bool = False) -> None:
         self._loop = loop
         self._done: Dialled | None = done
         self._timer = loop.call_later(DIAL_LIMIT, self._fail)
         self._sock: socket.socket | None = None
         try:
-            self._sock = _connecting(address, port)
+            self._sock = _connecting(address, port, is_overlay)
         except OSError:  # invalid address, no route, or too many open files
             loop.at_end_of_turn(self._fail)
         else:
@@ -101,12 +102,10 @@ class Dial:
             done(sock)
 
 
-def _connecting(address: str, port: int) -> socket.socket:
+def _connecting(address: str, port: int, is_overlay: bool) -> socket.socket:
     """Raises OSError if connecting fails immediately."""
-    family = socket.AF_INET6 if ":" in address else socket.AF_INET
-    sock = socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+    sock = new_socket(address, is_overlay)
     try:
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         result = sock.connect_ex((address, port))
         if result not in (0, errno.EINPROGRESS):
             raise OSError(result, os.strerror(result))

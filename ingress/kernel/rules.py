@@ -16,7 +16,7 @@ from typing import Literal, NamedTuple
 from core.host_addresses import ANY_IPV4, ANY_IPV6, is_loopback, is_wildcard
 from core.linux.filter_tables import Table
 from core.model import Binding, IngressNetwork, Protocol
-from core.model.network import node_mac_address
+from core.model.network import DEVICE_PREFIX, node_mac_address
 from ingress.plan import Target, Targets
 
 TABLES = ("inet pyswarm_ports", "bridge pyswarm_ports")
@@ -57,6 +57,8 @@ Engine's containers, gives them the address of the network's bridge. Every node 
 would keep the responses."""
 
 _CONTAINERS = 'iifname "psw*"'
+_DEVICES = f'"{DEVICE_PREFIX}*"'
+"""While the ingress network is being encrypted, it has two VXLAN devices."""
 _WILDCARDS = {"": "", ANY_IPV4: "meta nfproto ipv4 ", ANY_IPV6: "meta nfproto ipv6 "}
 _ANSWERED = 0x80000000
 """The bit of a TCP or SCTP connection's mark that changes with the task's first response."""
@@ -85,7 +87,7 @@ def tables(
     # Only UDP ports, because the relay refuses connections to TCP ports without tasks.
     refused = [port for port, tasks in targets.items() if port.protocol is Protocol.UDP and not tasks]
     datagrams = forwarded_udp_ports(targets)
-    replacing, restoring = _for_masqueraded_clients(network.device, bridge.addresses if datagrams else ())
+    replacing, restoring = _for_masqueraded_clients(bridge.addresses if datagrams else ())
     filtering = Table(
         name=TABLES[0],
         sets=_SETS,
@@ -114,10 +116,10 @@ def tables(
             "sending": (
                 *replacing,
                 "meta mark 0 accept",
-                f'oifname "{network.device}" ether daddr set meta mark map @node_addresses meta mark set 0 accept',
+                f"oifname {_DEVICES} ether daddr set meta mark map @node_addresses meta mark set 0 accept",
                 # Drop responses to an unknown entry node. Otherwise, another node would get them, and the client
                 # would reset the connection.
-                f'oifname "{network.device}" meta mark & {ANSWERS_MASK:#x} == {ANSWERS:#x} drop',
+                f"oifname {_DEVICES} meta mark & {ANSWERS_MASK:#x} == {ANSWERS:#x} drop",
             ),
         },
         elements={"node_addresses": {mark: mac for mac, mark in responses.items()}},
@@ -131,7 +133,7 @@ def forwarded_udp_ports(targets: Targets) -> frozenset[Binding]:
     )
 
 
-def _for_masqueraded_clients(device: str, addresses: Sequence[str]) -> tuple[tuple[str, ...], tuple[str, ...]]:
+def _for_masqueraded_clients(addresses: Sequence[str]) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """Return the rules that replace the bridge's address with _MASQUERADED, and the rules that restore it.
 
     TCP needs no such rules, because its responses take the fast path, which skips the host's routing.
@@ -139,8 +141,8 @@ def _for_masqueraded_clients(device: str, addresses: Sequence[str]) -> tuple[tup
     if not addresses:
         return (), ()
     return (
-        (f'ip saddr {addresses[0]} ip protocol udp oifname "{device}" ip saddr set {_MASQUERADED}',),
-        (f'ip daddr {_MASQUERADED} iifname "{device}" ip daddr set {addresses[0]}',),
+        (f"ip saddr {addresses[0]} ip protocol udp oifname {_DEVICES} ip saddr set {_MASQUERADED}",),
+        (f"ip daddr {_MASQUERADED} iifname {_DEVICES} ip daddr set {addresses[0]}",),
     )
 
 

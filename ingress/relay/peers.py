@@ -7,6 +7,8 @@ from random import Random
 
 from core.backoff import Backoff
 from core.clock import SECOND
+from core.model.node_addresses import overlay_address
+from core.transport.bulk import HEAD_START
 from ingress.io.loop import Loop
 from ingress.io.sockets import Dial, tune_for_relays
 from ingress.relay.flow_control import Budget
@@ -118,7 +120,7 @@ class _Peer:
 
 
 class _Link:
-    """A connection that this relay opens to another relay."""
+    """A connection that this relay opens to another relay. It tries two addresses, like `core.transport.relay_port`."""
 
     def __init__(
         self,
@@ -134,12 +136,24 @@ class _Link:
         self._node_id = node_id
         self._on_ended = ended
         self.mux = Mux(loop, budget, self._identify, self._ended)
-        self._dial = Dial(loop, *address, self._dialled)
+        self._port = address[1]
+        self._dials = [Dial(loop, *address, self._dialled)]
+        self._failures = 0
+        self._head_start = loop.call_later(int(HEAD_START * SECOND), self._dial_overlay)
+
+    def _dial_overlay(self) -> None:
+        self._head_start.cancel()
+        self._dials.append(Dial(self._loop, overlay_address(self._node_id), self._port, self._dialled, is_overlay=True))
 
     def _dialled(self, sock: socket.socket | None) -> None:
         if sock is None:
-            self.mux.close("cannot connect")
+            self._failures += 1
+            if len(self._dials) == 1:
+                self._dial_overlay()
+            elif self._failures == len(self._dials):
+                self.mux.close("cannot connect")
             return
+        self._stop_dialling()
         tune_for_relays(sock)
         self._loop.unwatch(sock)
         secure = SecureSocket(self._loop, sock, self._tls.client(self._node_id), self.mux)
@@ -150,5 +164,10 @@ class _Link:
         return self._tls.peer(connection)  # the handshake has checked the node ID
 
     def _ended(self, mux: Mux, reason: str) -> None:
-        self._dial.cancel()
+        self._stop_dialling()
         self._on_ended(self, reason)
+
+    def _stop_dialling(self) -> None:
+        self._head_start.cancel()
+        for dial in self._dials:
+            dial.cancel()

@@ -41,7 +41,9 @@ class PreambleReader:
             return
         data = self._sock.recv(bulk.PREAMBLE_SIZE - len(self._preamble))
         self._preamble += data
-        if not data or not bulk.PREFIX.startswith(self._preamble[: len(bulk.PREFIX)]):
+        if not data and self._preamble == bulk.PROBE:
+            self._finish(None)
+        elif not data or not bulk.PREFIX.startswith(self._preamble[: len(bulk.PREFIX)]):
             self.abort()
         elif len(self._preamble) == bulk.PREAMBLE_SIZE:
             self._finish(None, is_refused=not self._pass_on())

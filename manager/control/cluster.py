@@ -14,6 +14,7 @@ from manager.ca.cluster import rotate_tokens, with_unlock_key
 from manager.ca.rotation import begin_rotation, signing
 from manager.control.api import Rotations
 from manager.dispatcher.info import time_on_former_period
+from manager.networks.conversion import with_conversion
 from manager.state.store import Transaction, View
 from manager.state.store.level import level_of
 from manager.storage.volumes.runs import why_no_target
@@ -40,11 +41,13 @@ def update_cluster(tx: Transaction, version: int, spec: ClusterSpec, rotations: 
 
     Raise OutOfSequence if `version` is outdated, and InvalidArgument if the new root certificate is unusable. Raise
     FailedPrecondition if the current root certificate has expired, if a node is too old for the release policy,
-    or if the backup target does not exist.
+    if the backup target does not exist, or if `spec` asks for encrypted networks and a node cannot have them.
     """
     cluster = read_cluster(tx)
     if cluster.meta.version != version:
         raise OutOfSequence
+    if spec.encrypt_networks and not cluster.spec.encrypt_networks:
+        cluster = with_conversion(tx, cluster)
     spec = _merged_spec(tx, spec, cluster.spec)
     if spec.release_policy == SAFE and cluster.spec.release_policy != SAFE:
         _check_node_levels(tx)

@@ -7,6 +7,7 @@ from core.model import Node, Reachability, Service
 from core.model.autoscale import AutoscaleStatus
 from core.versions import mixed_versions
 from manager.diagnosis.clocks import of_clocks
+from manager.diagnosis.encryption import of_conversion
 from manager.diagnosis.nodes import of_nodes, subject_of_node
 from manager.diagnosis.releases import of_expiries, of_releases
 from manager.diagnosis.route_check import RouteCheck
@@ -39,7 +40,8 @@ def of_objects(view: View, now: int) -> list[Finding]:
         *of_tokens(view, now),
     )
     of_stacks = (*of_releases(view, now), *of_expiries(view, now))
-    return [*_of_versions(view), *of_notifiers(view), *of_nodes(view, now), *of_clocks(view), *of_data, *of_stacks]
+    of_cluster = (*_of_versions(view), *of_conversion(view), *of_notifiers(view))
+    return [*of_cluster, *of_nodes(view, now), *of_clocks(view), *of_data, *of_stacks]
 
 
 def _of_versions(view: View) -> Iterator[Finding]:

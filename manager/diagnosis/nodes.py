@@ -7,6 +7,7 @@ from dataclasses import replace
 from core.clock import SECOND
 from core.model import Network, Node, NodeDescription, NodeState, Role, Service, Task
 from core.model.status import NodeReport, ReportCode
+from core.ports import RELAY_PORT
 from core.settings.network_options import is_encrypted
 from core.settings.routes import is_router
 from core.settings.service import settings_of
@@ -14,7 +15,7 @@ from core.words import pluralize
 from manager.diagnosis.impairments import of_lossy_links, on_impaired_nodes
 from manager.diagnosis.pressure import of_pressure
 from manager.diagnosis.remedies import network_errors, unserved_ports
-from manager.networks.encryption_problems import failed_handshakes, with_encryption_problems
+from manager.networks.encryption_problems import broken_tunnel, with_encryption_problems
 from manager.networks.overlaps import with_overlaps
 from manager.queries import paths
 from manager.queries.bindings import policy_of, users_of
@@ -41,6 +42,7 @@ _CODES: dict[str, Code] = {
     ReportCode.HUNG_ENGINE: Code.IMPAIRED,
     ReportCode.LARGE_PACKETS: Code.MTU,
     ReportCode.PACKET_LOSS: Code.PACKET_LOSS,
+    ReportCode.RELAY_PORT: Code.RELAY_PORT,
     Code.DAEMON: Code.DAEMON,
 }
 """All other reports get the code HOST."""
@@ -60,6 +62,7 @@ def of_nodes(view: View, now: int) -> Iterator[Finding]:
     """Yield the findings about all nodes."""
     yield from of_lossy_links(view)
     yield from _of_skipped_nodes(view)
+    yield from _of_closed_relay_ports(view)
     ready = {key: node for node in view.nodes() if node.status.state is NodeState.READY for key in _machine_keys(node)}
     for node in with_encryption_problems(view, with_overlaps(view.nodes(), view.networks())):
         successor = next(filter(None, map(ready.get, _machine_keys(node))), None)
@@ -81,6 +84,25 @@ def _of_skipped_nodes(view: View) -> Iterator[Finding]:
             )
 
 
+def _of_closed_relay_ports(view: View) -> Iterator[Finding]:
+    """Yield a finding for each node to whose relay its partners cannot connect."""
+    callers: dict[str, list[str]] = {}
+    for node in (node for node in view.nodes() if node.status.state is NodeState.READY):
+        for report in (report for report in _reports_of(node) if report.code == ReportCode.RELAY_PORT):
+            for node_id in report.ids:
+                callers.setdefault(node_id, []).append(hostname_of(node))
+    for node in filter(None, map(view.node, callers)):
+        names = ", ".join(sorted(callers[node.id]))
+        yield Finding(
+            Code.RELAY_PORT,
+            Severity.WARNING,
+            f"{names} cannot connect to TCP port {RELAY_PORT} of this node, so it gets no volumes and passes on no "
+            "images, and some clients of published ports do not reach its tasks",
+            "open this port in the provider's firewall (security group) and on the host",
+            subject=subject_of_node(node),
+        )
+
+
 def _of_node(view: View, node: Node, successor: Node | None, now: int) -> Iterator[Finding]:
     if node.clones:
         yield _cloned(node)
@@ -95,8 +117,8 @@ def _of_node(view: View, node: Node, successor: Node | None, now: int) -> Iterat
     yield from of_pressure(view, node)
     for report in _reports_of(node):
         code = _CODES.get(report.code, Code.HOST)
-        if code in (Code.MTU, Code.PACKET_LOSS):
-            continue  # the cluster has one finding for all links
+        if code in (Code.MTU, Code.PACKET_LOSS, Code.RELAY_PORT):
+            continue  # these findings join the reports of all nodes
         if code is Code.DATA_PATH and report.ids and all(reaches_nobody(view.node(key)) for key in report.ids):
             continue  # the fault is theirs, and they report it
         severity = Severity.ERROR if code in (Code.DATA_PATH, Code.IMPAIRED) else Severity.WARNING
@@ -240,7 +262,7 @@ def _broken_tunnels(view: View, live: Sequence[Task]) -> dict[str, str]:
     return {
         node.id: text
         for task, node in nodes
-        if node is not None and (text := failed_handshakes(view, node)) and uses_encrypted_network(view, task)
+        if node is not None and (text := broken_tunnel(view, node)) and uses_encrypted_network(view, task)
     }
 
 

@@ -51,6 +51,8 @@ class Term:
     """Takes a node's id, a topic and a change. See `NodeWriter.update`."""
     write: Callable[[Session, Callable[[Transaction], None], int], None]
     """Stores a change of this size (bytes) from a session's report. If that fails, the session ends."""
+    submit: Callable[[Callable[[Transaction], None]], None]
+    """Stores a change. A failure is only logged, so the feed has to repeat it."""
 
     def now(self) -> int:
         """Return the cluster's time. So a term is also a `Clock`."""

@@ -76,6 +76,7 @@ def session_info(cluster: ClusterInfo, node: Node) -> pb.SessionInfo:
         clones=(),
         returned_at=(),
         engine_returned_at=0,
+        nat_address="",
     )
     return pb.SessionInfo(
         node=encode(sent),

@@ -83,7 +83,8 @@ class LeaderTerm(Generic[Feeds]):
         self._wake_queue = WakeQueue()
         self._monitor = LivenessMonitor(self.liveness, self._writes, clock, catch_up, self._heartbeats_missed)
         self._timer_errors: asyncio.Queue[Exception] = asyncio.Queue()
-        term = Term(store, clock, self._call_later, sessions, self._release, self._nodes.update, self._write_report)
+        writers = self._nodes.update, self._write_report, self._submit
+        term = Term(store, clock, self._call_later, sessions, self._release, *writers)
         self._tasks = TaskFeed(term, self.liveness)
         self.feeds = self._tasks.conditions = new_feeds(self._tasks)
         self._receivers = {body: receive for feed in self.feeds for body, receive in feed.receivers.items()}
@@ -116,6 +117,13 @@ class LeaderTerm(Generic[Feeds]):
 
         return asyncio.get_running_loop().call_later(delay, call)
 
+    def _submit(self, decide: Decide) -> None:
+        def log_failure(write: "asyncio.Future[None]") -> None:
+            if error := write.exception():
+                log.warning("a change was not written", error=str(error))
+
+        self._writes.submit(decide).add_done_callback(log_failure)
+
     # Sessions
 
     def check_machine(self, node_id: str, machine: Machine) -> None:
@@ -139,7 +147,7 @@ class LeaderTerm(Generic[Feeds]):
         size = OBJECT_SIZE + encode(description).ByteSize()
 
         def decide(tx: Transaction) -> None:
-            nodes.register(tx, node_id, description, machine.addr, machine.id, cluster_time(tx, now))
+            nodes.register(tx, node_id, description, machine, cluster_time(tx, now))
 
         try:
             await self._writes.submit(decide, size, urgent=True)

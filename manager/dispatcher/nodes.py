@@ -10,8 +10,9 @@ from urllib.parse import unquote
 from core.clock import SECOND
 from core.codec import decode
 from core.errors import InvalidArgument, NotFound
-from core.levels import LEVEL_0_5, LEVEL_0_6
+from core.levels import LEVEL_0_5, LEVEL_0_6, LEVEL_0_7
 from core.model import Availability, Node, NodeDescription, NodeState, NodeStatus, Silence
+from core.model.node_addresses import AddressKind, kind_of
 from core.text import has_control_characters
 from manager.orchestrator.moves import PROBATION
 from manager.queries.members import quorum_of
@@ -40,7 +41,7 @@ class Machine(NamedTuple):
     addr: str = ""
     """The advertised address."""
     source: str = ""
-    """The source address of the connection. It is only shown, because NAT can change it at any time."""
+    """The source address of the connection. It does not identify the machine, because a NAT can change it."""
     is_clone: bool = False
     """Whether the machine says that a leader has refused it."""
 
@@ -80,7 +81,7 @@ def host_of(peer: str) -> str:
     return unquote(peer).partition(":")[2].rpartition(":")[0].strip("[]")
 
 
-def register(tx: Transaction, node_id: str, description: NodeDescription, addr: str, machine_id: str, now: int) -> None:
+def register(tx: Transaction, node_id: str, description: NodeDescription, machine: Machine, now: int) -> None:
     """Store the node's description and address. The node is down if its engine does not work.
 
     Raises NotFound if the node was removed.
@@ -89,12 +90,14 @@ def register(tx: Transaction, node_id: str, description: NodeDescription, addr: 
     if node is None:
         raise NotFound(f"node {node_id} is not in the cluster; join it again")
     state = NodeState.DOWN if description.engine_error else NodeState.READY
-    status = replace(_next_status(tx, node.status, state, description.engine_error, now), addr=addr)
+    status = replace(_next_status(tx, node.status, state, description.engine_error, now), addr=machine.addr)
     if state is NodeState.READY and node.status.state is NodeState.DOWN and _has_members(tx, node):
         status = replace(status, probation_end=now + PROBATION)
     registered = replace(node, status=status, description=description)
     if level_of(tx) >= LEVEL_0_5:
-        registered = replace(registered, machine_id=machine_id)
+        registered = replace(registered, machine_id=machine.id)
+    if level_of(tx) >= LEVEL_0_7:
+        registered = replace(registered, nat_address=nat_address(machine.source, description))
     if state is NodeState.READY and _is_silent(node):
         registered = replace(registered, returned_at=(*node.returned_at, now)[-KEPT_RETURNS:])
     had_engine_error = node.description is not None and bool(node.description.engine_error)
@@ -106,6 +109,17 @@ def register(tx: Transaction, node_id: str, description: NodeDescription, addr: 
         # After a reboot, a filesystem may not be mounted. So tasks wait for the node's next report about paths.
         registered = replace(registered, volumes=replace(node.volumes, paths=()))
     _update(tx, node, registered)
+
+
+def nat_address(source: str, description: NodeDescription) -> str:
+    """Return the `source` of a node's connection if it is an IPv4 address outside the host's subnets; else nothing.
+
+    The advertised address does not tell: it can be the NAT's, or that of another interface.
+    """
+    if kind_of(source) != AddressKind(4, is_loopback=False) or not description.host_subnets:
+        return ""
+    subnets = map(ipaddress.ip_network, description.host_subnets)
+    return "" if any(ipaddress.ip_address(source) in subnet for subnet in subnets) else source
 
 
 def _has_members(view: View, node: Node) -> bool:

@@ -3,42 +3,29 @@
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable
-from contextlib import closing, suppress
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
 from core.errors import Unavailable
 from core.model import Node
-from core.ports import RELAY_PORT
-from core.transport import bulk
+from core.transport.relay_port import relay_responds
 from manager.queries.last_servers import may_extend_grace
 from manager.queries.nodes import is_silent
 from manager.state.replicator import Replicator
 from manager.state.store import Transaction, View
 
 PERIOD = 2.0
-"""Seconds between two rounds, and the timeout of a probe."""
+"""Seconds between two rounds."""
 _MISSES = 3
 """A relay no longer counts as responding after this many failed probes in a row."""
-
-
-async def relay_responds(addr: str, port: int = RELAY_PORT) -> bool:
-    """Return whether the relay closes a connection that ends too early. The kernel alone would only accept it."""
-    with suppress(OSError):
-        async with asyncio.timeout(PERIOD):
-            reader, writer = await asyncio.open_connection(addr, port)
-            with closing(writer):
-                writer.write(bulk.PREFIX[:1])
-                writer.write_eof()
-                return await reader.read(1) == b""
-    return False
 
 
 class RelayProbes:
     """Maintains `NodeStatus.relay_responds` for the nodes whose grace period depends on it. Run it on the leader."""
 
     def __init__(
-        self, store: View, replicator: Replicator, probe: Callable[[str], Awaitable[bool]] = relay_responds
+        self, store: View, replicator: Replicator, probe: Callable[[str, str], Awaitable[bool]] = relay_responds
     ) -> None:
         self._store = store
         self._replicator = replicator
@@ -56,7 +43,7 @@ class RelayProbes:
         await asyncio.gather(*map(self._check, nodes))
 
     async def _check(self, node: Node) -> None:
-        responds = await self._probe(node.status.addr)
+        responds = await self._probe(node.id, node.status.addr)
         self._misses[node.id] = 0 if responds else self._misses[node.id] + 1
         is_certain = responds or self._misses[node.id] >= _MISSES
         if is_certain and responds != node.status.relay_responds:

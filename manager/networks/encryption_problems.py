@@ -1,10 +1,10 @@
 """Describes why nodes cannot use the cluster's encrypted networks."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from core.model import Node, NodeState
-from core.model.tunnels import PORT
+from core.model.tunnels import tunnel_remedy
 from core.settings.network_options import is_encrypted
 from core.words import shortened
 from manager.queries.encryption import encryption_problem
@@ -22,7 +22,7 @@ def with_encryption_problems(view: View, nodes: Iterable[Node]) -> list[Node]:
 
     def complete(node: Node) -> Node:
         reason = encryption_problem(node)
-        problem = f"this node cannot encrypt networks: {reason}" if reason else failed_handshakes(view, node)
+        problem = f"this node cannot encrypt networks: {reason}" if reason else broken_tunnel(view, node)
         if node.description is None or not problem:
             return node
         problems = (*node.description.network_problems, problem)
@@ -37,12 +37,17 @@ def unreachable_peers(view: View, node: Node) -> list[Node]:
     return [peer for peer in peers if peer.status.state is not NodeState.DOWN]
 
 
-def failed_handshakes(view: View, node: Node) -> str:
+def broken_tunnel(view: View, node: Node) -> str:
     """Describe the node's unreachable peers, with advice; empty if there are none."""
-    names = sorted(map(hostname_of, unreachable_peers(view, node)))
-    if not names:
+    return failed_handshakes(node, unreachable_peers(view, node))
+
+
+def failed_handshakes(node: Node, peers: Sequence[Node]) -> str:
+    """Describe the node's failed handshakes with `peers`. Those with a node behind a NAT are left to that node."""
+    public = [peer for peer in peers if not peer.nat_address]
+    named = public or (peers if node.nat_address else ())
+    if not named:
         return ""
-    return (
-        f"encrypted networks do not reach {shortened(', '.join(names), _LONGEST_LIST)}, because WireGuard's handshakes "
-        f"fail: open UDP port {PORT} between these nodes; if both are behind NAT, forward this port to one of them"
-    )
+    names = shortened(", ".join(sorted(map(hostname_of, named))), _LONGEST_LIST)
+    remedy = tunnel_remedy(both_behind_nat=not public)
+    return f"encrypted networks do not reach {names}, because WireGuard's handshakes fail: {remedy}"

@@ -70,7 +70,10 @@ class KeyRotations:
             return min((self._acked.get(peer, -1) for peer in peers), default=inf)
 
         for node_id, (key, version) in self._waiting.items():
-            networks = self._table.encrypted_networks_of(node_id)
+            networks = self._table.tunnel_networks_of(node_id)
+            partners = (peer for network_id in networks for peer in self._table.partners_of(node_id, network_id))
+            if any(peer.tunnel and self._acked.get(peer.node_id, -1) < version for peer in partners):
+                continue
             # A node sees the permission only in an encrypted network, so without one it waits.
             if networks and all(confirmed(*item) >= version for item in networks.items()):
                 self._switching[node_id] = now + SWITCH_LIMIT

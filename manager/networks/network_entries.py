@@ -9,7 +9,6 @@ from dataclasses import replace
 
 from core.model import (
     AttachedContainer,
-    Cluster,
     EndpointMode,
     EndpointSpec,
     Network,
@@ -34,13 +33,15 @@ from core.settings.task_template import hostname_of
 from core.settings.teams import stack_of
 from core.settings.zones import zone_of
 from manager.allocator.hostnames import SHORT_ID
-from manager.queries.encryption import can_encrypt
+from manager.queries.encryption import can_encrypt, is_converting
+from manager.state.store import View
 
 _REACH = 2
 """A node's partners are so many nodes before it and after it in the ring."""
 
 
-def settings_of(network: Network, cluster: Cluster | None) -> NetworkSettings:
+def settings_of(view: View, network: Network) -> NetworkSettings:
+    cluster = view.cluster
     return NetworkSettings(
         name=network.spec.name,
         vni=network.vni,
@@ -52,6 +53,8 @@ def settings_of(network: Network, cluster: Cluster | None) -> NetworkSettings:
         labels=network.spec.labels,
         attachable=network.spec.attachable,
         created_at=network.meta.created_at,
+        is_converted=network.is_converted,
+        is_converting=is_converting(view, network),
     )
 
 
@@ -207,6 +210,9 @@ class ProbeRing:
             node_addr=addr,
             probed_host=hostname or node.id,
             responds_to_probes=True,
+            tunnel=tunnel_of(node),
+            is_behind_nat=bool(node.nat_address),
+            relay_addr=node.status.addr,
         )
         wanted = peer if responds_to_probes(node) and addr and not (is_down or is_deleted) else None
         if wanted == self._peers.get(node.id):

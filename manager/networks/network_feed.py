@@ -14,6 +14,7 @@ from manager.allocator import tunnels
 from manager.dispatcher.feed import Feed, Session, Term, Timer
 from manager.dispatcher.nodes import MAX_TEXT
 from manager.networks.acks import StartTimer, StopTimer
+from manager.networks.conversion_watch import ConversionWatch
 from manager.networks.key_rotation import KeyRotations
 from manager.networks.network_state import Effect, NetworkTable, NodeNetworks
 from manager.networks.uninformed import UninformedNodes
@@ -48,15 +49,18 @@ class NetworkFeed(Feed):
         self._stopping = StopTimer(term)
         self._uninformed = UninformedNodes(term)
         self._rotations = KeyRotations(term.store, self._table, term.clock.now())
+        self._conversion = ConversionWatch(term, self._table)
         self._store_has_changed = asyncio.Event()
         self._rotation_timer: Timer | None = None
 
     def begin(self, alive: Collection[str]) -> None:
         self._wait(self._table.begun, alive)
+        self._conversion.follow()
 
     def close(self) -> None:
         self._starting.close()
         self._stopping.close()
+        self._conversion.close()
         for timer in (self._broadcast_timer, self._rotation_timer):
             if timer is not None:
                 timer.cancel()
@@ -74,12 +78,15 @@ class NetworkFeed(Feed):
         self._stopping.observe(commit)
         self._wait(effect, self._sessions.keys())
         self._uninformed.observe(commit)
+        self._conversion.follow()
         self._store_has_changed.set()
         self._rotations.observe(commit.events, self._clock.now())
         self._check_rotations_soon()
 
-    def acked(self, node_id: str, version: int) -> None:
-        """Record that the node has applied all changes up to `version`."""
+    def acked(self, node_id: str, ack: NetworkAck) -> None:
+        """Record that the node has applied all changes up to the version of `ack`."""
+        version = ack.version
+        self._conversion.acked(node_id, ack)
         self._starting.acked(node_id, version)
         self._stopping.acked(node_id, version)
         self._uninformed.acked(node_id)
@@ -87,6 +94,7 @@ class NetworkFeed(Feed):
         self._check_rotations_soon()
 
     def node_left(self, node_id: str) -> None:
+        self._conversion.node_left(node_id)
         self._uninformed.node_left(node_id)
         self._starting.node_left(node_id)
         self._stopping.node_left(node_id)
@@ -121,7 +129,7 @@ class NetworkFeed(Feed):
         if ack.tunnel is not None:
             tunnels.check_report(self._store, node_id, ack.tunnel)
         self.term.update_node(node_id, "tunnel", partial(tunnels.with_report, report=ack.tunnel))
-        self.acked(node_id, ack.version)
+        self.acked(node_id, ack)
         errors = [error for error in ack.errors if self._store.network(error.network_id) is not None]
         self.term.update_node(node_id, "network errors", lambda _, node: with_network_errors(node, errors))
 

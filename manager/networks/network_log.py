@@ -28,6 +28,8 @@ class NetworkLog:
     def __init__(self) -> None:
         self.settings: NetworkSettings | None = None
         self.is_encrypted = False
+        self.uses_tunnel = False
+        """Whether the network is encrypted, or is being converted."""
         self.set_at = -1
         """The version of the last change of `settings`."""
         self.peers: Log[NetworkPeer] = Log()
@@ -36,7 +38,8 @@ class NetworkLog:
         self.endpoints: Log[NetworkPeer] = Log()
         """All endpoints. The keys are node ids."""
         self.users: Counter[str] = Counter()
-        """Maps node ids to the number of the network's containers on the node."""
+        """Maps node ids to the number of the network's containers on the node. An endpoint that is reached only
+        through its tunnel counts as a container, because any node may have to connect to it."""
         self._samples: set[str] = set()
         """The two lowest ids in `endpoints`. With them, every node knows another node before any task runs, and can
         check its firewall and its link to the other nodes. An encrypted network has none, because every node would be
@@ -62,10 +65,15 @@ class NetworkLog:
 
     def set_endpoint(self, node_id: str, endpoint: NetworkPeer | None, version: int) -> bool:
         """Set the node's endpoint, or remove it if `endpoint` is None. Return whether this changes anything."""
-        if endpoint == self.endpoints.get(node_id):
+        old = self.endpoints.get(node_id)
+        if endpoint == old:
             return False
         self._encoded_endpoints.pop(node_id, None)
         self.endpoints.put(node_id, endpoint, version)
+        if _needs_tunnel(endpoint):
+            self.add_user(node_id, version)
+        if _needs_tunnel(old):
+            self.remove_user(node_id, version)
         self._update_sharing(node_id, version)
         if endpoint is not None:
             self._choose_samples({*self._samples, node_id}, version)
@@ -75,6 +83,8 @@ class NetworkLog:
 
     def clear_endpoints(self, version: int) -> None:
         self._choose_samples(set(), version)
+        for endpoint in filter(_needs_tunnel, self.endpoints.since(-1)[0]):
+            self.remove_user(endpoint.node_id, version)
         self.endpoints.clear()
 
     def add_user(self, node_id: str, version: int) -> None:
@@ -115,7 +125,7 @@ class NetworkLog:
         return node_id in self.users or node_id in self._samples
 
     def _choose_samples(self, candidates: set[str], version: int) -> None:
-        before, self._samples = self._samples, set(nsmallest(0 if self.is_encrypted else 2, candidates))
+        before, self._samples = self._samples, set(nsmallest(0 if self.uses_tunnel else 2, candidates))
         for node_id in sorted(before ^ self._samples):
             self._update_sharing(node_id, version)
 
@@ -158,3 +168,7 @@ class NetworkLog:
         if endpoint.node_id not in self._encoded_endpoints:
             self._encoded_endpoints[endpoint.node_id] = dump(NetworkChange(peers=(endpoint,)))
         return self._encoded_endpoints[endpoint.node_id]
+
+
+def _needs_tunnel(endpoint: NetworkPeer | None) -> bool:
+    return endpoint is not None and endpoint.is_behind_nat and endpoint.tunnel is not None

@@ -45,7 +45,7 @@ from manager.queries.clients import (
     with_affected_tasks,
     with_withdrawals,
 )
-from manager.queries.encryption import can_encrypt
+from manager.queries.encryption import can_encrypt, conversion_stage, is_converting
 from manager.queries.teams import shared_networks
 from manager.state.store import Event, EventKind, View
 
@@ -97,6 +97,7 @@ class NetworkTable:
         self._used: dict[str, set[str]] = {}
         """Maps node ids to the ids of the networks in which the node has peers."""
         self._ring = ProbeRing()
+        self._stage = conversion_stage(view)
         objects: tuple[StoreObject, ...] = (
             *view.networks(),
             *view.nodes(),
@@ -114,6 +115,10 @@ class NetworkTable:
         events = with_withdrawals(view, with_affected_tasks(view, tuple(events)))
         if any(isinstance(event.object, Team) for event in events):  # it decides which names are private
             events = [*events, *_updates_of_all_members(view)]
+        if self._stage is not conversion_stage(view):
+            self._stage = conversion_stage(view)
+            events = [*events, *(Event(EventKind.UPDATE, network, network) for network in view.networks())]
+            events += (Event(EventKind.UPDATE, node) for node in view.nodes())  # this renews their peers
         ingress = set(self._ingress)
         for event in events:
             if isinstance(event.object, Network):
@@ -145,9 +150,13 @@ class NetworkTable:
         used = self._ingress | self._used.get(node_id, set())
         return [key for key in sorted(used) if self._is_ready(key) and node_id in self._able(key)]
 
-    def encrypted_networks_of(self, node_id: str) -> dict[str, bool]:
-        """Return the node's encrypted networks. The values tell whether it has containers in them."""
-        return {key: node_id in self._networks[key].users for key in self._encrypted(self.networks_of(node_id))}
+    def settings_version(self, node_id: str) -> int:
+        """Return the version of the last change of the settings of the node's networks; -1 if it has none."""
+        return max((self._networks[key].set_at for key in self.networks_of(node_id)), default=-1)
+
+    def tunnel_networks_of(self, node_id: str) -> dict[str, bool]:
+        """Return the node's networks that use its tunnel. The values tell whether it has containers in them."""
+        return {key: node_id in self._networks[key].users for key in self._tunnelled(self.networks_of(node_id))}
 
     def tunnel_peers(self, network_id: str, is_user: bool) -> set[str]:
         """Return the nodes that receive a node's keys with this network. `is_user`: the node has containers in it."""
@@ -163,7 +172,10 @@ class NetworkTable:
 
     def partners_of(self, node_id: str, network_id: str) -> tuple[NetworkPeer, ...]:
         """Return the nodes with which the node exchanges probes. Only the ingress network has them."""
-        return self._ring.partners(node_id) if network_id in self._ingress else ()
+        partners = self._ring.partners(node_id) if network_id in self._ingress else ()
+        if self._tunnelled([network_id]):
+            return partners
+        return tuple(replace(partner, tunnel=None) for partner in partners)
 
     def changes_since(self, network_id: str, version: int, endpoints: int | None, node_id: str) -> list[bytes]:
         """See NetworkLog.changes_since."""
@@ -196,13 +208,14 @@ class NetworkTable:
         deleted = view.network(item.id) is None
         network = self._network(item.id)
         network.is_encrypted = is_encrypted(item.spec.options)
+        network.uses_tunnel = network.is_encrypted or is_converting(view, item)
         effect.nodes |= self._users_of([item.id]) if deleted else set()
         if item.spec.ingress and not deleted:
             self._ingress.add(item.id)
         else:
             self._ingress.discard(item.id)
             network.clear_endpoints(version)
-        settings = None if deleted or not item.subnets else settings_of(item, view.cluster)
+        settings = None if deleted or not item.subnets else settings_of(view, item)
         if settings == network.settings and not deleted:
             return set()
         network.settings, network.set_at = settings, version
@@ -315,7 +328,13 @@ class NetworkTable:
 
         Clients can connect to published ports through any node.
         """
-        endpoint = NetworkPeer(node.id, node_id=node.id, node_addr=reach_of(node)[0], zone=zone_of(node))
+        endpoint = NetworkPeer(
+            node.id,
+            node_id=node.id,
+            node_addr=reach_of(node)[0],
+            zone=zone_of(node),
+            is_behind_nat=bool(node.nat_address),
+        )
         own = self._with_tunnel({key: endpoint for key in self._ingress if node.id in self._able(key)}, node)
         changed = {key for key in self._ingress if self._network(key).set_endpoint(node.id, own.get(key), version)}
         for network_id in changed:
@@ -324,20 +343,20 @@ class NetworkTable:
         return changed
 
     def _with_tunnel(self, peers: dict[str, NetworkPeer], node: Node) -> dict[str, NetworkPeer]:
-        """Add the node's tunnel to its peers in encrypted networks, and return `peers`."""
-        for key in self._encrypted(peers):
+        """Add the node's tunnel to its peers in the networks that use it, and return `peers`."""
+        for key in self._tunnelled(peers):
             tunnel = tunnel_of(node)
             peers[key] = replace(peers[key], tunnel=tunnel)
-            if tunnel is None:
+            if tunnel is None and self._networks[key].is_encrypted:
                 peers[key] = replace(peers[key], serving=False, serves_old_clients=False)
         return peers
 
-    def _encrypted(self, network_ids: Iterable[str]) -> list[str]:
-        return [key for key in network_ids if key in self._networks and self._networks[key].is_encrypted]
+    def _tunnelled(self, network_ids: Iterable[str]) -> list[str]:
+        return [key for key in network_ids if key in self._networks and self._networks[key].uses_tunnel]
 
     def _note_key(self, peer_id: str, peers: dict[str, NetworkPeer], effect: Effect) -> None:
         """Make a container that has waited for its node's key also wait until the other nodes have this key."""
-        encrypted = self._encrypted(peers)
+        encrypted = [key for key in self._tunnelled(peers) if self._networks[key].is_encrypted]
         if encrypted and peers[encrypted[0]].tunnel is None:
             self._without_key.add(peer_id)
         elif peer_id in self._without_key:

@@ -3,9 +3,9 @@
 from dataclasses import replace
 
 from core.model import Network, NetworkSpec, Node, StoreObject, Task
-from core.model.tunnels import WIREGUARD
+from core.model.tunnels import WIREGUARD, ConversionStage
 from core.settings.network_options import ENCRYPTED, is_encrypted
-from manager.state.store import View
+from manager.state.store import Event, EventKind, View
 
 
 def can_encrypt(node: Node) -> bool:
@@ -31,6 +31,32 @@ def with_default_encryption(view: View, spec: NetworkSpec) -> NetworkSpec:
 
 def is_encrypted_ingress(item: StoreObject) -> bool:
     return isinstance(item, Network) and item.spec.ingress and is_encrypted(item.spec.options)
+
+
+def changes_requirements(event: Event) -> bool:
+    """Return whether the event changes which of the existing tasks need a node with WireGuard."""
+    if event.kind is not EventKind.UPDATE:
+        return is_encrypted_ingress(event.object)
+    new, old = event.object, event.old
+    return isinstance(new, Network) and isinstance(old, Network) and new.is_converted != old.is_converted
+
+
+def conversion_stage(view: View) -> ConversionStage:
+    conversion = view.cluster.conversion if view.cluster is not None else None
+    return conversion.stage if conversion is not None else ConversionStage.NONE
+
+
+def is_convertible(network: Network) -> bool:
+    """Return whether the network is plain, and has not opted out with encrypted=false."""
+    return ENCRYPTED not in network.spec.options
+
+
+def is_converting(view: View, network: Network) -> bool:
+    """Return whether nodes must accept both plain and encrypted packets of the network."""
+    stage = conversion_stage(view)
+    if stage is ConversionStage.CHECKING:
+        return is_convertible(network)
+    return stage is ConversionStage.SWITCHING and network.is_converted
 
 
 def uses_encrypted_network(view: View, task: Task) -> bool:

@@ -8,7 +8,7 @@ from itertools import islice
 from core.clock import SECOND
 from core.levels import LEVEL_0_6
 from core.model import Cluster, HostPath, Network, Node, Service, Task, TaskState, TaskStatus, Team, Volume, VolumeClaim
-from manager.queries.encryption import is_encrypted_ingress
+from manager.queries.encryption import changes_requirements
 from manager.queries.impairments import hang_of
 from manager.queries.last_servers import is_avoided
 from manager.queries.members import taken_nodes
@@ -74,8 +74,8 @@ class Scheduler:
     def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
         if self._storage is not None:
             self._storage.begin_step()
-        if any(event.kind is not EventKind.UPDATE and is_encrypted_ingress(event.object) for event in events):
-            return self.start(tx, now)  # the requirements of all tasks with published ports or routes change
+        if any(map(changes_requirements, events)):
+            return self.start(tx, now)  # the requirements of many tasks change
         if any(isinstance(event.object, Team) for event in events):
             return self.start(tx, now)  # so may the constraints of a team's tasks
         for event in events:

@@ -4,6 +4,7 @@ import time
 from collections.abc import Callable
 
 from core.model.network import DataPathState
+from core.model.tunnels import ENCRYPT_COMMAND, PLAIN_IN_PUBLIC
 from pyswarm.client.retry import INTERVAL
 from pyswarm.common import api
 
@@ -13,6 +14,7 @@ _UNCHECKED = (
     "the UDP port for networks could not be checked, which needs the ingress network, and pyswarm 0.7 on the leader "
     "and on another node: make sure that the provider's firewall (security group) leaves it open between all nodes"
 )
+_PLAIN = f"{PLAIN_IN_PUBLIC}: to encrypt them, run `{ENCRYPT_COMMAND}` on a manager"
 
 
 def data_path_warnings(read_membership: Callable[[], api.SwarmInfo | None]) -> list[str]:
@@ -20,6 +22,7 @@ def data_path_warnings(read_membership: Callable[[], api.SwarmInfo | None]) -> l
     end = time.monotonic() + _TIMEOUT
     while found := (read_membership() or {}).get("DataPath"):
         if found["State"] != DataPathState.CHECKING or time.monotonic() > end:
-            return found["Problems"] or ([] if found["State"] == DataPathState.CHECKED else [_UNCHECKED])
+            problems = found["Problems"] or ([] if found["State"] == DataPathState.CHECKED else [_UNCHECKED])
+            return [*problems, _PLAIN] if found.get("IsPlainInPublic") else problems
         time.sleep(INTERVAL)
     return []  # the node is older, or has no networks

@@ -332,8 +332,8 @@ class NodeApi(Protocol):
 
     def status(self) -> LocalNode: ...
 
-    def has_several_addresses(self) -> bool:
-        """Return whether `init` needs an address to advertise, because several interfaces could have it."""
+    def link_addresses(self) -> dict[str, str]:
+        """Return the addresses that `init` could advertise, by the names of their interfaces."""
         ...
 
     def networks(self) -> tuple[KnownNetwork, ...]:

@@ -56,10 +56,14 @@ def blocks() -> Iterator[str]:
         f"{'; '.join(_by_role(sorted(ROLES.keys() - set(served))))}."
     )
     yield (
-        "`Swarm` in `/info` also has `JoinProgress` while a manager receives the cluster's state, and "
-        "`HasSeveralAddresses` outside a cluster, if `init` needs `--advertise-addr`. `HasDockerSwarm` is present "
+        "`Swarm` in `/info` also has `JoinProgress` while a manager receives the cluster's state. Outside a cluster, "
+        "it has the interfaces' `Addresses`, and `HasSeveralAddresses` if `init` needs `--advertise-addr`. "
+        "`HasDockerSwarm` is present "
         "if the node's engine is part of a Docker Swarm. During `pyswarm migrate move`, "
-        "a node has `PortTakeovers`: one port of each service, and whether Swarm has freed the service's ports."
+        "a node has `PortTakeovers`: one port of each service, and whether Swarm has freed the service's ports. "
+        "A node behind a NAT has `NatAddress`. An update of `/swarm` with `EncryptNetworks` begins the "
+        "[conversion](encryption.md#encrypt-a-running-cluster), and `/swarm` has `NetworkConversion` until it has "
+        "succeeded: its `Stage` is `checking`, `switching`, `closing`, or `failed` with an `Error`."
     )
     yield "## pyswarm's own routes"
     resources: dict[str, list[str]] = {}

@@ -164,6 +164,30 @@ def test_encrypted_network_hides_what_a_plain_one_shows(machines, reader) -> Non
             assert bool(capture.count(text.encode())) == is_readable
 
 
+def test_conversion_keeps_a_download_going_and_then_hides_it(machines, reader) -> None:
+    text = secrets.token_hex()
+    serve = f"busybox nc -ll -p 80 -e sh -c 'while :; do yes {text} | head -c 20000; sleep 1; done'"
+    reader.do("pyswarm network create converted")
+    with (
+        service(reader, "server", NATIVE, f"--network converted {serve}"),
+        service(reader, "client", "w1", "--network converted busybox sh -c 'sleep 1d | nc server 80 > /received'"),
+    ):
+
+        def is_readable() -> bool:
+            """Capture further blocks of the one connection."""
+            size = int(reader.do("pyswarm exec client stat -c %s /received"))
+            with machines.captured() as capture:
+                reader.repeat(f"test $(pyswarm exec client stat -c %s /received) -gt {size + 200_000}")
+            return bool(capture.count(text.encode()))
+
+        assert is_readable()
+        assert "The networks are encrypted" in reader.do("pyswarm update --encrypt-networks")
+        assert not is_readable()
+    assert reader.do("pyswarm node inspect --format '{{.Tunnel.Implementation}}' m1 w1 w2").split() == 3 * ["kernel"]
+    for node in ADDRESSES:
+        reader.repeat(f"curl -fs -m 60 http://{ADDRESSES[node]}:8080")
+
+
 @with_each_executor
 def test_systemd_and_apparmor_have_disturbed_nothing(machines, node) -> None:
     assert "another program changed" not in machines.on(node, "journalctl --unit pyswarm")

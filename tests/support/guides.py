@@ -38,12 +38,13 @@ class Reader:
         names = (f"resolve {name}:{addresses[0]}\n" for name in (f"{DOMAIN}:443", f"{GATEWAY}:2376"))
         (laptop.folder / ".curlrc").write_text(f"cacert {pebble.root}\n" + "".join(names))
 
-    def follow(self, guide: str, events: Events) -> None:
+    def follow(self, guide: str, events: Events, sections: tuple[str, ...] = ("",)) -> None:
+        """Take the steps of the sections whose headings begin with one of `sections`."""
         page = (DOCS / "guides" / f"{guide}.md").read_text()
         for shown, real in self.replacements.items():
             page = page.replace(shown, real)
         pending = dict(events)
-        for step in read_steps(page):
+        for step in (step for step in read_steps(page) if step.section.startswith(sections)):
             pending.pop(step.section, lambda: None)()
             if step.language == "sh":
                 step.check(partial(self.run, step.text))

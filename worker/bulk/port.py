@@ -10,7 +10,7 @@ from pathlib import Path
 
 from core.errors import Unavailable
 from core.ports import RELAY_PORT
-from core.transport import bulk
+from core.transport import bulk, relay_port
 from identity.credentials import Credentials
 from worker.bulk import children
 from worker.bulk.messages import Message
@@ -92,18 +92,14 @@ class BulkPort:
         """Return a connection that has reached the peer's relay, without TLS. Raises Unavailable."""
         try:
             async with asyncio.timeout(CONNECT_LIMIT * self._credentials.timeout_factor):
-                _, writer = await asyncio.open_connection(peer.address, self._port)
-            try:
-                writer.write(_preamble(peer.ticket))
-                sock: socket.socket = writer.get_extra_info("socket").dup()
-            finally:
-                writer.close()
+                with await relay_port.connect(peer.node_id, peer.address, self._port) as sock:
+                    await asyncio.get_running_loop().sock_sendall(sock, _preamble(peer.ticket))
+                    return sock.dup()
         except OSError as error:
             raise Unavailable(
                 f"cannot connect to {self.describe(peer)}: {error.strerror or 'no answer'}. Check that the node runs, "
-                "and that no firewall blocks the port"
+                "and that no firewall blocks the port. A node behind a NAT needs encrypted networks"
             ) from None
-        return sock
 
     def _listen(self) -> socket.socket:
         listener = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)

@@ -9,7 +9,8 @@ from core.linux.filter_events import FilterEvents
 from core.linux.host_changes import HostChanges
 from core.linux.iptables import legacy_sizes
 from core.linux.netlink import ROUTE, Subscription, first_text
-from worker.network.plan import BRIDGE_PREFIX, DEVICE_PREFIX, ROUTE_PROTOCOL
+from core.model.network import DEVICE_PREFIX
+from worker.network.plan import BRIDGE_PREFIX, ROUTE_PROTOCOL
 
 CHECK_PERIOD = 60.0
 """Seconds between two comparisons of iptables' rules, because the poll of iptables-legacy can miss a change."""

@@ -61,7 +61,7 @@ def _change(line: str, number: int) -> bytes:
         if kind == "neigh":
             entry = _NEIGHBOUR.pack(_family(key), socket.if_nametoindex(options["dev"]), _PERMANENT, 0)
             return _message(_ADD_NEIGHBOUR, action, number, entry, _addresses(key, options.get("lladdr")))
-        if kind == "route":
+        if (kind, key) == ("route", "local"):
             address, _, device, *_ = words
             entry = _ROUTE.pack(
                 socket.AF_INET, 32, 0, 0, _LOCAL_TABLE, int(ROUTE_PROTOCOL), _HOST_SCOPE, _LOCAL_ROUTE, 0

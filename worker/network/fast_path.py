@@ -9,7 +9,8 @@ from 32768 on, and most servers use lower ports. All other connections take the 
 from collections.abc import Mapping
 
 from core.linux.filter_tables import Table
-from worker.network.plan import bridge_name, device_name
+from core.model.network import DEVICE_PREFIX
+from worker.network.plan import bridge_name, sending_device_name
 from worker.network.state import Networks
 
 FAST_PATH = "netdev pyswarm"
@@ -30,7 +31,7 @@ def fast_path_table(networks: Networks, node_id: str, ports: Mapping[str, str], 
     hooks, chains = {}, {}
     far: dict[str, str] = {}
     for network in networks.values():
-        bridge, device = bridge_name(network.id), device_name(network.id)
+        bridge, device = bridge_name(network.id), sending_device_name(network)
         if network.settings.ingress or not {bridge, device} <= indexes.keys():
             continue
         peers = [peer for peer in network.peers.values() if peer.node_id != node_id]
@@ -38,7 +39,7 @@ def fast_path_table(networks: Networks, node_id: str, ports: Mapping[str, str], 
         for port in [port for port, master in ports.items() if master == bridge and port in indexes]:
             chain = f"from_{port}"
             hooks[chain] = f'type filter hook ingress device "{port}" priority 0;'
-            if port == device:
+            if port.startswith(DEVICE_PREFIX):
                 chains[chain] = (f"meta protocol ip {_REQUEST} fwd to {indexes[bridge]}",)
             else:
                 chains[chain] = (f"{_ANSWER} ip daddr @far fwd to {indexes[device]}",)

@@ -28,14 +28,15 @@ from worker.network.plan import (
     DEFAULT_LINK,
     EMPTY,
     NodeLink,
+    Underlay,
     bridge_name,
+    concerns,
     is_entry,
     own_address,
     peer_of,
     plan,
-    short,
 )
-from worker.network.probe import prepare, small_mtu, wrong_settings
+from worker.network.probe import prepare, wrong_settings
 from worker.network.rules import MARK, TABLE, backends, rules
 from worker.network.stale_connections import stale_connection_filter
 from worker.network.state import KnownNetwork, Networks
@@ -133,8 +134,9 @@ class Kernel:
             failures = self._set_up_bridges(networks)
             link = self._own_links[address]
             underlay, tunnel_error = self._apply_tunnel(networks, link)
-            failures |= self._links.apply(plan(networks, self._node_id, link, has_tunnel=bool(underlay)), underlay)
-            self._filter.apply([rules(networks, self._node_id)])
+            wanted = plan(networks, self._node_id, link, has_tunnel=underlay is not None)
+            failures |= self._links.apply(wanted, underlay)
+            self._filter.apply([rules(networks, self._node_id, link)])
             self._apply_timeouts()
             self._apply_fast_path(networks)
             self._forget_removed(backends(networks))
@@ -145,17 +147,17 @@ class Kernel:
             # Only a network's first failure is returned, because this failure can cause the network's later failures.
             for command, reason in reversed(failures.items())
             if not is_entry(command)
-            for network_id in networks
-            if short(network_id) in command or "route" in command
+            for network_id, network in networks.items()
+            if concerns(command, network) or command.startswith("route")
         } | {key: tunnel_error for key, network in networks.items() if tunnel_error and network.is_encrypted}
         working = (network for key, network in networks.items() if key not in errors)
         self.refused_peers = tuple(filter(None, (_refused_peers(network, failures) for network in working)))
         return errors
 
-    def _apply_tunnel(self, networks: Networks, link: NodeLink) -> tuple[str, str]:
+    def _apply_tunnel(self, networks: Networks, link: NodeLink) -> tuple[Underlay | None, str]:
         """Return the tunnel's `underlay`, and its error. An error does not concern plain networks."""
         if self._encryption is None:
-            return "", "this node has no key for encrypted networks"
+            return None, "this node has no key for encrypted networks"
         device, error = self._encryption.device, ""
         generation = device.generation
         try:
@@ -282,7 +284,6 @@ class Kernel:
         needs = (*of_networks(networks, self._node_id), *for_published(published_ports(self._nftables)))
         of_host = (
             *wrong_settings(),
-            *small_mtu(own_link(networks, self._node_id)),
             *unmet(needs, firewalls(self._nftables)),
             *self._engine_firewall.problems,
         )

@@ -15,17 +15,19 @@ from pathlib import Path
 from typing import Any
 
 from core.errors import FailedPrecondition
+from core.model.network import DEVICE_PREFIX
+from core.model.node_addresses import OVERLAY_ADDRESSES
 from core.programs import run_program
 from worker.network import rtnetlink
 from worker.network.entries import change_entries
 from worker.network.plan import (
     BRIDGE_PREFIX,
     DEFAULT_BRIDGE,
-    DEVICE_PREFIX,
     LOOPBACK,
     ROUTE_PROTOCOL,
     Device,
     Plan,
+    Underlay,
     commands,
 )
 
@@ -46,7 +48,7 @@ class Links:
         self._current: Plan | None = None
         """The kernel's state after the last change; None if it is unknown."""
 
-    def apply(self, wanted: Plan, underlay: str = "") -> Failures:
+    def apply(self, wanted: Plan, underlay: Underlay | None = None) -> Failures:
         """Change the kernel's state to `wanted`. Return the commands that failed. For `underlay`, see `commands`."""
         if self._current is not None and not _run(self._current, wanted, underlay):
             self._current = wanted
@@ -95,7 +97,9 @@ def read() -> Plan:
                 neighbours[entry["dev"], entry["dst"]] = entry["lladdr"]
     routes = query("ip", "route", "show", "table", "local", "proto", ROUTE_PROTOCOL)
     virtual_ips = {(LOOPBACK, route["dst"]) for route in routes} | _ipv6_addresses()
-    return Plan(devices, nodes, frozenset(ports), neighbours, frozenset(virtual_ips))
+    main_routes = query("ip", "route", "show", str(OVERLAY_ADDRESSES), "proto", ROUTE_PROTOCOL)
+    to_nodes = {(route["dev"], route.get("prefsrc", "")) for route in main_routes}
+    return Plan(devices, nodes, frozenset(ports), neighbours, frozenset(virtual_ips), frozenset(to_nodes))
 
 
 def adapt_ports() -> Mapping[str, str]:
@@ -163,7 +167,7 @@ def _device(link: dict[str, Any]) -> Device:
     return Device(bridge, data["id"], data["port"], local, link["mtu"], is_encrypted="link_netnsid" in link)
 
 
-def _run(old: Plan, new: Plan, underlay: str) -> Failures:
+def _run(old: Plan, new: Plan, underlay: Underlay | None) -> Failures:
     links, forwarding, addresses = commands(old, new, underlay)
     failures = run_batch("ip", links)
     return failures | run_batch("bridge", change_entries(forwarding)) | run_batch("ip", change_entries(addresses))

@@ -31,6 +31,7 @@ from worker.network.kernel import Kernel
 from worker.network.neighbours import raise_neighbour_limits
 from worker.network.peers.data_path import DataPath
 from worker.network.peers.prober import AgentQueries, Prober
+from worker.network.peers.relay_ports import RelayPortCheck
 from worker.network.peers.steering import avoiding
 from worker.network.plan import is_isolated, own_address, skipped_peers, without_unusable_peers
 from worker.network.probe import PUBLISHED_PORTS
@@ -86,6 +87,7 @@ class NodeNetworks:
         self._networks = without_unusable_peers(self._described, node_id)
         kernel.restore(self._networks)
         self._probes = Prober(node_id, kernel.responder, agent, self._report_probes)
+        self._relay_ports = RelayPortCheck(self._probes.responding_partners, lambda: on_ack(self._ack))
         self._host_problems = self._find_problems()
         self._problems_due = math.inf
         """When to look for `_host_problems` again, by the event loop's clock."""
@@ -107,7 +109,7 @@ class NodeNetworks:
 
     @property
     def problems(self) -> tuple[NodeReport, ...]:
-        return (*self._host_problems, *self.data_path.problems)
+        return (*self._host_problems, *self.data_path.problems, *self._relay_ports.problems)
 
     @property
     def data_path(self) -> DataPath:
@@ -187,13 +189,14 @@ class NodeNetworks:
                 if self._ack.tunnel != encryption.report:
                     self._ack = replace(self._ack, tunnel=encryption.report)
                     self._on_ack(self._ack)
-                if not encryption.device.underlay and not encryption.keys.is_outdated:
+                if encryption.device.underlay is None and not encryption.keys.is_outdated:
                     self._tunnel_changed.clear()
 
     async def watch_data_path(self) -> None:
         """Probe other nodes, and take the clients from the tasks that are unusable, until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._probes.run())
+            group.create_task(self._relay_ports.run())
             while True:
                 await self._probes.unusable_changed.wait()
                 self._probes.unusable_changed.clear()

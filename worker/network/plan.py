@@ -8,19 +8,18 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from functools import lru_cache
 from hashlib import sha256
-from ipaddress import ip_address
 from typing import NamedTuple
 
 from core.model.ingress import IngressNetwork
-from core.model.network import NetworkPeer, node_mac_address
-from core.model.node_addresses import can_send
+from core.model.network import DEVICE_PREFIX, NetworkPeer, node_mac_address
+from core.model.node_addresses import OVERLAY_ADDRESSES, can_send, is_public, overlay_address
 from core.ports import DATA_PATH_PORT
 from worker.network.state import KnownNetwork, Networks
 
 BRIDGE_PREFIX = "psw"
 DEFAULT_BRIDGE = f"{BRIDGE_PREFIX}0"
 """On a node without an engine, the bridge of tasks without networks."""
-DEVICE_PREFIX = "pvx"
+_CONVERTED_PREFIX = f"{DEVICE_PREFIX}_"
 LOOPBACK = "lo"
 ROUTE_PROTOCOL = "140"
 """Marks this program's routes."""
@@ -46,9 +45,14 @@ class NodeLink(NamedTuple):
     def tunnel_mtu(self) -> int:
         return self.mtu - (_TUNNEL_IPV6 if ":" in self.address else _TUNNEL_IPV4)
 
+    @property
+    def encrypted_mtu(self) -> int:
+        """The size of the largest packet of a container that passes the tunnel in one piece."""
+        return self.tunnel_mtu - _OVERHEAD_IPV4
+
     def may_use_nat(self, other: str) -> bool:
         """Return whether a NAT probably translates this node's packets to the node with the address `other`."""
-        return not self.address or (ip_address(other).is_global and not ip_address(self.address).is_global)
+        return not self.address or (is_public(other) and not is_public(self.address))
 
 
 DEFAULT_LINK = NodeLink()
@@ -64,6 +68,14 @@ class Device(NamedTuple):
     """Whether the device sends and receives in the tunnel's namespace."""
 
 
+class Underlay(NamedTuple):
+    """The tunnel's device."""
+
+    namespace: str
+    number: int
+    """The interface index."""
+
+
 class Plan(NamedTuple):
     devices: Mapping[str, Device]
     nodes: Mapping[tuple[str, str], str]
@@ -76,6 +88,8 @@ class Plan(NamedTuple):
     virtual_ips: frozenset[tuple[str, str]]
     """(interface, address). IPv4 addresses on LOOPBACK work on all bridges. An IPv6 address has to be on its network's
     bridge."""
+    overlay_routes: frozenset[tuple[str, str]] = frozenset()
+    """(bridge, this node's overlay address) for the route to the other nodes' overlay addresses."""
 
 
 EMPTY = Plan({}, {}, frozenset(), {}, frozenset())
@@ -104,6 +118,21 @@ def device_name(network_id: str) -> str:
     return DEVICE_PREFIX + short(network_id)
 
 
+def tunnel_device_name(network: KnownNetwork) -> str:
+    """Return the name of the device for encrypted packets. During a conversion, it exists beside the plain one."""
+    return _CONVERTED_PREFIX + short(network.id)[:-1] if network.has_plain_mtu else device_name(network.id)
+
+
+def sending_device_name(network: KnownNetwork) -> str:
+    return tunnel_device_name(network) if network.is_encrypted else device_name(network.id)
+
+
+def devices_of(network: KnownNetwork) -> dict[str, bool]:
+    """Return the names of the network's devices. The values tell whether a device encrypts."""
+    found = {device_name(network.id): False} if network.accepts_plain else {}
+    return found | ({tunnel_device_name(network): True} if network.uses_tunnel else {})
+
+
 @lru_cache(maxsize=10_000)
 def mac_address(addresses: tuple[str, ...]) -> str:
     first = next(address for address in addresses if ":" not in address)
@@ -112,9 +141,9 @@ def mac_address(addresses: tuple[str, ...]) -> str:
 
 def mtu(network: KnownNetwork, link: NodeLink) -> int:
     wanted = network.settings.options.get(_MTU_OPTION, "")
-    if network.is_encrypted:
-        return min(int(wanted) if wanted.isdecimal() else _FULL_ENCRYPTED_MTU, link.tunnel_mtu - _OVERHEAD_IPV4)
-    return min(int(wanted) if wanted.isdecimal() else _FULL_MTU, link.container_mtu)
+    if network.has_plain_mtu:
+        return min(int(wanted) if wanted.isdecimal() else _FULL_MTU, link.container_mtu)
+    return min(int(wanted) if wanted.isdecimal() else _FULL_ENCRYPTED_MTU, link.encrypted_mtu)
 
 
 def own_address(networks: Networks, node_id: str) -> str:
@@ -165,7 +194,8 @@ def ingress_network(
             peers = network.peers.values()
             tasks = {peer.task_id: address for peer in peers for address in peer.addresses if ":" not in address}
             nodes = {peer.node_id: peer.node_addr for peer in peers if not peer.addresses}
-            return IngressNetwork(bridge_name(network.id), device_name(network.id), tasks, nodes, unusable, distant)
+            device = sending_device_name(network)
+            return IngressNetwork(bridge_name(network.id), device, tasks, nodes, unusable, distant)
     return None
 
 
@@ -175,20 +205,23 @@ def plan(networks: Networks, node_id: str, link: NodeLink = DEFAULT_LINK, has_tu
     nodes: dict[tuple[str, str], str] = {}
     neighbours: dict[tuple[str, str], str] = {}
     for network in networks.values():
-        is_encrypted = network.is_encrypted
-        if is_encrypted and not has_tunnel:
-            continue
-        name = device_name(network.id)
-        devices[name] = _device(network, link)
-        for peer in network.peers.values():
-            destination = _destination(peer, is_encrypted)
-            if peer.node_id == node_id or not destination:
+        for name, is_encrypted in devices_of(network).items():
+            if is_encrypted and not has_tunnel:
                 continue
-            mac = mac_of(peer)
-            nodes[name, mac] = destination
-            for address in peer.addresses:
-                neighbours[name, address] = mac
-    return Plan(devices, nodes, frozenset(nodes), neighbours, frozenset(_virtual_ips(networks)))
+            devices[name] = _device(network, link, is_encrypted)
+            for peer in network.peers.values():
+                destination = _destination(peer, link, is_encrypted)
+                if peer.node_id == node_id or not destination:
+                    continue
+                mac = mac_of(peer)
+                nodes[name, mac] = destination
+                for address in _addresses_of(peer, is_encrypted):
+                    neighbours[name, address] = mac
+    sending = set(map(sending_device_name, networks.values()))
+    ports = frozenset(key for key in nodes if key[0] in sending)
+    routes = frozenset(_overlay_routes(networks, node_id))
+    local = frozenset(_virtual_ips(networks)) | {(LOOPBACK, address) for _, address in routes}
+    return Plan(devices, nodes, ports, neighbours, local, routes)
 
 
 def mac_of(peer: NetworkPeer) -> str:
@@ -204,27 +237,43 @@ def is_entry(command: str) -> bool:
 def peer_of(command: str, network: KnownNetwork) -> NetworkPeer | None:
     """Return the peer that the entry in `command` is for; None if it is not, or no longer, in `network`."""
     words = set(command.split())
-    if device_name(network.id) not in words:
+    if words.isdisjoint(devices_of(network)):
         return None
     return next((peer for peer in network.peers.values() if mac_of(peer) in words), None)
 
 
-def _device(network: KnownNetwork, link: NodeLink) -> Device:
+def concerns(command: str, network: KnownNetwork) -> bool:
+    """Return whether a line of `Commands` names a link of the network."""
+    return not set(command.split()).isdisjoint((bridge_name(network.id), *devices_of(network)))
+
+
+def _device(network: KnownNetwork, link: NodeLink, is_encrypted: bool) -> Device:
     return Device(
         bridge=bridge_name(network.id),
         vni=network.settings.vni,
         port=network.settings.data_path_port or DATA_PATH_PORT,
-        local="" if network.is_encrypted else link.address,
+        local="" if is_encrypted else link.address,
         mtu=mtu(network, link),
-        is_encrypted=network.is_encrypted,
+        is_encrypted=is_encrypted,
     )
 
 
-def _destination(peer: NetworkPeer, is_encrypted: bool) -> str:
-    """Return the address that receives the VXLAN packets for a peer; empty if it is unknown."""
-    if not is_encrypted:
-        return peer.node_addr
-    return peer.tunnel.address if peer.tunnel else ""
+def _destination(peer: NetworkPeer, link: NodeLink, is_encrypted: bool) -> str:
+    """Return the address that receives the VXLAN packets for a peer; empty if the device cannot reach it."""
+    if is_encrypted:
+        return peer.tunnel.address if peer.tunnel else ""
+    return peer.node_addr if can_send(link.address, peer.node_addr) else ""
+
+
+def _addresses_of(peer: NetworkPeer, is_encrypted: bool) -> tuple[str, ...]:
+    """Return the addresses of a container, or the overlay address of a node."""
+    return peer.addresses or ((overlay_address(peer.node_id),) if is_encrypted else ())
+
+
+def _overlay_routes(networks: Networks, node_id: str) -> Iterator[tuple[str, str]]:
+    for network in networks.values():
+        if network.settings.ingress and network.is_encrypted:
+            yield bridge_name(network.id), overlay_address(node_id)
 
 
 def _virtual_ips(networks: Networks) -> Iterator[tuple[str, str]]:
@@ -237,8 +286,8 @@ def _virtual_ips(networks: Networks) -> Iterator[tuple[str, str]]:
                 yield interface, address
 
 
-def commands(old: Plan, new: Plan, underlay: str = "") -> Commands:
-    """`underlay` has the arguments of `ip link add` for a device on the tunnel."""
+def commands(old: Plan, new: Plan, underlay: Underlay | None = None) -> Commands:
+    """Return the commands that change `old` to `new`. Devices for encrypted packets need the `underlay`."""
     replaced = {name for name, device in old.devices.items() if new.devices.get(name) != device}
     kept = Plan(  # the kernel deletes the entries of a device together with the device
         {name: device for name, device in old.devices.items() if name not in replaced},
@@ -246,6 +295,7 @@ def commands(old: Plan, new: Plan, underlay: str = "") -> Commands:
         frozenset(key for key in old.ports if key[0] not in replaced),
         {key: value for key, value in old.neighbours.items() if key[0] not in replaced},
         old.virtual_ips,
+        old.overlay_routes,
     )
     links = [f"link delete {name}" for name in sorted(replaced)]
     settings = []
@@ -257,9 +307,9 @@ def commands(old: Plan, new: Plan, underlay: str = "") -> Commands:
     return Commands(tuple(links), (*settings, *_forwarding(kept, new)), tuple(_addresses(kept, new)))
 
 
-def _new_device(name: str, device: Device, underlay: str) -> list[str]:
+def _new_device(name: str, device: Device, underlay: Underlay | None) -> list[str]:
     local = f" local {device.local}" if device.local else ""
-    kind = underlay if device.is_encrypted else "type vxlan"  # with an empty `underlay`, the command fails
+    kind = _on_tunnel(name, underlay) if device.is_encrypted else "type vxlan"
     # udev would replace a random address, and the kernel then deletes the device's neighbour entries.
     mac = (b"\xfe" + sha256(f"{name}{local}".encode()).digest()[:5]).hex(":")
     link = f"{name} address {mac} mtu {device.mtu}"
@@ -267,6 +317,16 @@ def _new_device(name: str, device: Device, underlay: str) -> list[str]:
         f"link add {link} {kind} id {device.vni} dstport {device.port}{local} nolearning proxy",
         f"link set {name} master {device.bridge} up",
     ]
+
+
+def _on_tunnel(name: str, underlay: Underlay | None) -> str:
+    """Return the arguments of `ip link add` that put a device on the tunnel. Without a tunnel, the command fails."""
+    if underlay is None:
+        return ""
+    # With `dev`, the kernel deletes the device together with the tunnel, which starts the repair at once. But it also
+    # limits the device to the tunnel's MTU.
+    lower = "" if name.startswith(_CONVERTED_PREFIX) else f" dev if{underlay.number}"
+    return f"link-netns {underlay.namespace} type vxlan{lower}"
 
 
 def _forwarding(old: Plan, new: Plan) -> Iterable[str]:
@@ -297,3 +357,7 @@ def _addresses(old: Plan, new: Plan) -> Iterable[str]:
             yield f"route replace local {address} dev {LOOPBACK} table local scope host proto {ROUTE_PROTOCOL}"
         else:  # without a preferred lifetime, the host does not use the address for connections of its own
             yield f"address replace {address}/128 dev {interface} nodad preferred_lft 0"
+    for bridge, _ in old.overlay_routes - new.overlay_routes:
+        yield f"route delete {OVERLAY_ADDRESSES} dev {bridge} proto {ROUTE_PROTOCOL}"
+    for bridge, address in new.overlay_routes - old.overlay_routes:
+        yield f"route replace {OVERLAY_ADDRESSES} dev {bridge} src {address} proto {ROUTE_PROTOCOL}"

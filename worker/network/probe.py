@@ -5,9 +5,10 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from core.model.network import DEVICE_PREFIX
 from core.ports import DATA_PATH_PORT
 from core.programs import run_program
-from worker.network.plan import DEVICE_PREFIX, NodeLink
+from worker.network.plan import NodeLink
 
 OVERLAY, IPV6 = "overlay", "ipv6"
 PUBLISHED_PORTS = "published-ports"

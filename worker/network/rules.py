@@ -8,6 +8,8 @@
 - Internal networks have no way out. On the node, their containers reach only the DNS server.
 - In the ingress network, only nodes and routers reach containers.
 - Only nodes with containers in the same networks can send packets to this node's networks.
+- At its overlay address, the node offers only its relay.
+- In a network that was converted, new TCP connections choose segments that fit into the tunnel.
 
 Most sets and some rules exist twice, for IPv4 and for IPv6.
 """
@@ -19,10 +21,11 @@ from string import Template
 
 from core.linux.filter_tables import Table
 from core.model.network import NetworkPeer, NetworkService, node_mac_address
-from core.ports import DATA_PATH_PORT
+from core.model.node_addresses import OVERLAY_ADDRESSES
+from core.ports import DATA_PATH_PORT, RELAY_PORT
 from worker.network.dns.rules import QUERY
 from worker.network.fast_path import CLIENT_PORTS
-from worker.network.plan import BRIDGE_PREFIX, DEFAULT_BRIDGE, bridge_name, mac_address
+from worker.network.plan import BRIDGE_PREFIX, DEFAULT_BRIDGE, DEFAULT_LINK, NodeLink, bridge_name, mac_address
 from worker.network.state import KnownNetwork, Networks, has_external_access, memberships
 from worker.network.withdrawals import withdrawn_pairs
 
@@ -44,6 +47,8 @@ _Elements = dict[str, dict[str, str]]
 """The elements of each set and map, by its name. Those of a set have empty values."""
 _BRIDGES = f'"{BRIDGE_PREFIX}*"'
 _PROTOCOLS = {4: "ip", 6: "ip6"}
+_HEADERS = {4: 40, 6: 60}
+"""The bytes of the IP and TCP headers."""
 
 _SETS = {
     # Packets between containers of one network.
@@ -133,6 +138,8 @@ _RULES = {
         *_both("$ip saddr @closed$n drop"),
         *_both("iifname . $ip daddr @own_addresses$n accept"),
         *_both("$ip daddr @addresses$n drop"),
+        f"ip daddr {OVERLAY_ADDRESSES} tcp dport {RELAY_PORT} accept",
+        f"ip daddr {OVERLAY_ADDRESSES} drop",
     ),
 }
 
@@ -151,7 +158,7 @@ _WITHDRAWALS = (
 )
 
 
-def rules(networks: Networks, node_id: str) -> Table:
+def rules(networks: Networks, node_id: str, link: NodeLink = DEFAULT_LINK) -> Table:
     """Return the table that the node `node_id` needs for these networks."""
     chains = {**_RULES, **_vxlan_chains(networks)}
     elements: _Elements = {name: {} for name in _SETS}
@@ -165,6 +172,10 @@ def rules(networks: Networks, node_id: str) -> Table:
         _add_withdrawals(elements, network, local)
     if elements["withdrawn4"] or elements["withdrawn6"]:
         chains["forward"] = (*_WITHDRAWALS, *chains["forward"])
+    if clamping := tuple(_clamping(networks, link)):
+        chains["clamping"] = clamping
+        for hook in ("forward", "input"):
+            chains[hook] = ("tcp flags & syn == syn jump clamping", *chains[hook])
     for address in _closed_addresses(networks, node_id):
         elements[f"closed{_version(address)}"][address] = ""
     return Table(TABLE, _SETS, _HOOKS, chains, elements)
@@ -199,6 +210,14 @@ def _vxlan_chains(networks: Networks) -> _Chains:
         chains["receiving"] = (f"{is_vxlan} jump from_nodes", _UNTRACKED_QUERIES)
         chains["sending"] = (f"{is_vxlan} jump to_nodes", _NO_REDIRECTS)
     return chains
+
+
+def _clamping(networks: Networks, link: NodeLink) -> Iterator[str]:
+    """Yield the rules that lower the maximum segment size. The tunnel would have to fragment larger segments."""
+    if bridges := ", ".join(_quoted_bridge(network) for network in networks.values() if network.settings.is_converted):
+        for side, (version, headers) in product(("iifname", "oifname"), _HEADERS.items()):
+            size = link.encrypted_mtu - headers
+            yield f"{side} {{ {bridges} }} meta nfproto ipv{version} tcp option maxseg size set {size}"
 
 
 def _add_isolation(elements: _Elements, network: KnownNetwork) -> None:
@@ -244,7 +263,7 @@ def _add_virtual_ips(elements: _Elements, chains: _Chains, network: KnownNetwork
 
 def _add_nodes(elements: _Elements, network: KnownNetwork) -> None:
     """Add the nodes that may send VXLAN packets to this node."""
-    if network.is_encrypted:  # the tunnel has its own filter
+    if not network.accepts_plain:  # the tunnel has its own filter
         return
     addresses = {peer.node_addr for peer in network.peers.values() if peer.node_addr}
     for address in addresses:

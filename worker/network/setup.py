@@ -14,7 +14,7 @@ from worker.network.host_subnets import overlapping_subnet
 from worker.network.kernel import Kernel, interfaces, own_link
 from worker.network.links import remove_bridges
 from worker.network.peers.steering import Unusable, avoiding, distant_tasks
-from worker.network.plan import bridge_name, device_name, ingress_network
+from worker.network.plan import bridge_name, ingress_network, sending_device_name
 from worker.network.probe import IPV6, features
 from worker.network.state import KnownNetwork, Networks
 from worker.task_errors import TaskError, TemporaryError
@@ -41,6 +41,8 @@ class HostSetup:
         """Ids of the networks whose bridges the executor has created."""
         self.ready: set[str] = set()
         """Ids of the networks whose packets this node forwards."""
+        self._links: set[str] = set()
+        """The bridges and sending devices of these networks."""
         self.refused: dict[str, str] = {}
         """Network id -> the reason why this host cannot have the network."""
         self.has_leftovers = True
@@ -58,7 +60,7 @@ class HostSetup:
             return errors | await self._connect_published_ports(networks, unusable, distant)
         except Exception as failure:
             log.exception("cannot set up the networks; retrying")
-            self.ready = set()
+            self.ready, self._links = set(), set()
             return dict.fromkeys(networks, describe(failure))
 
     async def check(self) -> None:
@@ -76,9 +78,7 @@ class HostSetup:
             self._kernel.adapt_ports()
         except (PyswarmError, OSError) as error:
             log.warning("cannot configure the ports of bridges", reason=str(error))
-        existing = interfaces()
-        has_links = all({bridge_name(key), device_name(key)} <= existing for key in self.ready)
-        return has_links and self._kernel.has_dns_link() and self._kernel.has_addresses()
+        return self._links <= interfaces() and self._kernel.has_dns_link() and self._kernel.has_addresses()
 
     async def _apply(self, networks: Networks, distant: Unusable) -> dict[str, str]:
         if self.has_leftovers or self._created - networks.keys():
@@ -92,6 +92,7 @@ class HostSetup:
         # Names keep the distant tasks, because programs find each other by them.
         errors |= await asyncio.to_thread(self._kernel.apply, avoiding(present, distant))
         self.ready = present.keys() - errors.keys()
+        self._links = {name for key in self.ready for name in (bridge_name(key), sending_device_name(present[key]))}
         errors |= await self._names.publish(present)
         errors |= await asyncio.to_thread(self._kernel.connect_dns, present)
         return errors

@@ -37,6 +37,19 @@ class KnownNetwork:
     def is_encrypted(self) -> bool:
         return is_encrypted(self.settings.options)
 
+    @property
+    def uses_tunnel(self) -> bool:
+        return self.is_encrypted or self.settings.is_converting
+
+    @property
+    def accepts_plain(self) -> bool:
+        return not self.is_encrypted or self.settings.is_converting
+
+    @property
+    def has_plain_mtu(self) -> bool:
+        """Whether the network is or was plain. The MTU of a running container cannot change safely."""
+        return not self.is_encrypted or self.settings.is_converted
+
     def backends(self, service_id: str) -> Sequence[NetworkPeer]:
         """Return the containers that receive new connections to the service."""
         return self._backends.get(service_id, ())
@@ -80,6 +93,11 @@ def memberships(networks: Networks, node_id: str) -> dict[str, list[KnownNetwork
             if peer.node_id == node_id and peer.addresses:
                 found.setdefault(peer.task_id, []).append(network)
     return found
+
+
+def is_behind_nat(networks: Networks, node_id: str) -> bool:
+    """Return whether the leader has seen a NAT in front of the node. Only the ingress network tells this."""
+    return any(network.peers[node_id].is_behind_nat for network in networks.values() if node_id in network.peers)
 
 
 def has_external_access(own: Iterable[KnownNetwork]) -> bool:

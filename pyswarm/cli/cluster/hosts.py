@@ -12,6 +12,7 @@ from click.core import ParameterSource
 
 from core.errors import AlreadyExists, InvalidArgument
 from core.units import format_duration
+from pyswarm.cli.cluster.encryption import wants_encryption
 from pyswarm.cli.cluster.options import (
     advertise_option,
     availability_option,
@@ -31,6 +32,7 @@ from pyswarm.client.hosts.install import package_for, read_package
 from pyswarm.client.hosts.membership import NewNode
 from pyswarm.client.hosts.shell import root_shell
 from pyswarm.client.ssh.address import SshAddress, parse_address
+from pyswarm.common import api
 
 _report = partial(print_text, err=True)
 
@@ -41,13 +43,17 @@ def init_through_ssh(ctx: click.Context, host: str, package: Path | None, name: 
     name = name_of_context(ctx, address, name)
     with ExitStack() as logins:
         (node,) = log_in(logins, [address], [package] if package else [], ctx.params["executor"])
-        flags = _given_flags(ctx, but=("ssh", "package", "context_name"))
-        is_new = node.init(flags, ctx.params["data_path_port"], ctx.params["force_new_cluster"])
+        is_new = node.init(partial(_init_flags, ctx), ctx.params["data_path_port"], ctx.params["force_new_cluster"])
         if is_new and ctx.params["autolock"]:
             print_text(node.unlock_key_text())
         node.let_user_open_socket()
     use_host(ctx, name, address, is_new)
     click.echo("To add hosts, run `pyswarm node add root@HOST`.")
+
+
+def _init_flags(ctx: click.Context, swarm: api.SwarmInfo) -> list[str]:
+    flags = _given_flags(ctx, but=("ssh", "package", "context_name", "encrypt_networks"))
+    return [*flags, "--encrypt-networks"] if wants_encryption(ctx, lambda: swarm) else flags
 
 
 def use_host(ctx: click.Context, name: str, address: SshAddress, is_new: bool) -> None:

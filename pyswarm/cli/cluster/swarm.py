@@ -16,6 +16,7 @@ from core.executors import executor_of
 from core.levels import LEVEL_0_3
 from core.model import tunnels
 from core.ports import JOINING_OFFSET, RELAY_PORT
+from pyswarm.cli.cluster.encryption import convert_networks, wants_encryption
 from pyswarm.cli.cluster.options import (
     advertise_option,
     availability_option,
@@ -51,6 +52,10 @@ from pyswarm.common.json_objects import omit_zero
 STDIN = "-"
 _PROGRESS_INTERVAL = 2.0
 """Seconds between two updates of a join's progress."""
+_ENCRYPTS = (
+    "Encrypt the packets between nodes in all networks, also in the ingress network, unless a network has the option "
+    "encrypted=false. Traffic from clients and to the outside is not covered. Nodes need WireGuard, and UDP port 7948."
+)
 
 swarm = Group(
     "swarm",
@@ -115,11 +120,9 @@ def _parse_pools(text: str) -> list[str]:
 )
 @click.option("--autolock", is_flag=True, help="Require the unlock key after a manager's restart.")
 @click.option(
-    "--encrypt-networks",
-    is_flag=True,
-    help="Encrypt the packets between nodes in all networks, also in the ingress network, unless a network has the "
-    "option encrypted=false. Traffic from clients and to the outside is not covered. Nodes need WireGuard, and "
-    "UDP port 7948.",
+    "--encrypt-networks/--no-encrypt-networks",
+    default=None,
+    help=f"{_ENCRYPTS} Without this flag, `init` on a public address asks at a terminal.",
 )
 @setting_options
 @click.pass_context
@@ -139,7 +142,7 @@ def init(
     executor: str | None,
     force_new_cluster: bool,
     autolock: bool,
-    encrypt_networks: bool,
+    encrypt_networks: bool | None,
     **settings: FlagValue,
 ) -> None:
     if ssh is not None:
@@ -152,6 +155,7 @@ def init(
     keep_listen_addr = force_new_cluster and ctx.get_parameter_source("listen_addr") is ParameterSource.DEFAULT
     client: Client = ctx.obj
     ensure_daemon(client, executor)
+    encrypt_networks = wants_encryption(ctx, lambda: client.get("/info")["Swarm"])
     if encrypt_networks and client.feature_level() < LEVEL_0_3:
         raise click.ClickException("the daemon cannot encrypt networks: update pyswarm, and restart the daemon")
     if not client.is_remote:
@@ -306,13 +310,27 @@ def leave(client: Client, force: bool) -> None:
     type=BOOLEAN,
     help="Require the unlock key after a manager's restart (true or false).",
 )
+@click.option(
+    "--encrypt-networks",
+    is_flag=True,
+    help=f"{_ENCRYPTS} Existing networks keep their addresses and connections. This cannot be undone.",
+)
+@click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation of --encrypt-networks.")
 @setting_options
 @click.pass_context
-def update(ctx: click.Context, /, autolock: bool | None, **settings: FlagValue) -> None:
-    if autolock is None and all(value is None for value in settings.values()):
-        click.echo(ctx.get_help())
-        return
+def update(
+    ctx: click.Context, /, autolock: bool | None, encrypt_networks: bool, yes: bool, **settings: FlagValue
+) -> None:
     client: Client = ctx.obj
+    if encrypt_networks:
+        convert_networks(client, is_confirmed=yes)
+    if autolock is not None or any(value is not None for value in settings.values()):
+        _update_settings(client, autolock, settings)
+    elif not encrypt_networks:
+        click.echo(ctx.get_help())
+
+
+def _update_settings(client: Client, autolock: bool | None, settings: dict[str, FlagValue]) -> None:
     current = client.get("/swarm")
     spec = with_settings(client, current["Spec"], settings)
     encryption = spec.setdefault("EncryptionConfig", {})

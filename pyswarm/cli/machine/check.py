@@ -111,7 +111,7 @@ async def _findings(
     Raises InvalidArgument if `remote` is not an address.
     """
     from core.docker import engine_swarm
-    from pyswarm.daemon.node.addresses import parse_host_port
+    from core.host_port import parse_host_port
     from pyswarm.daemon.node.engine import engine_info
     from pyswarm.tools.check.findings import RELAY, TUNNEL, Port, manager_ports, node_ports, swarm_findings
     from pyswarm.tools.check.machine import container_finding, encryption_findings, quick_findings, slow_findings

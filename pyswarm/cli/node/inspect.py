@@ -60,6 +60,8 @@ def _status(found: api.Node, description: api.NodeDescription) -> Iterator[str]:
     yield f" Availability:         \t{capitalised(found['Spec']['Availability'])}"
     if status.get("Addr"):
         yield f" Address:\t\t{status['Addr']}"
+    if nat := found.get("NatAddress"):
+        yield f" Behind NAT:\t\t{nat}"
     if shortages := description.get("Shortages"):
         yield f" Pressure:\t\t{', '.join(shortages)} (gets new tasks last)"
     if clones := found.get("Clones"):

@@ -2,10 +2,12 @@
 
 import json
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from ipaddress import ip_address
 
 from core.errors import FailedPrecondition
+from core.host_addresses import is_ip_address
+from core.model.node_addresses import is_public
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.contexts import Contexts
 from pyswarm.client.data_path import data_path_warnings
@@ -35,10 +37,10 @@ class NewNode:
         self.address = shell.address
         self._show = report
 
-    def init(self, flags: Sequence[str], data_path_port: int, is_forced: bool) -> bool:
+    def init(self, flags: Callable[[api.SwarmInfo], Sequence[str]], data_path_port: int, is_forced: bool) -> bool:
         """Run `pyswarm init` with `flags`, unless the host is a manager already. Return whether it was run.
 
-        `is_forced` says whether `flags` include --force-new-cluster.
+        `flags` gets the field Swarm of the host's GET /info. `is_forced` says whether they include --force-new-cluster.
         """
         facts, swarm = self._survey()
         if swarm is None:
@@ -50,12 +52,13 @@ class NewNode:
             if not is_forced:
                 self._report("is a manager already, so nothing was changed")
                 return False
+        given = flags(self._shell.swarm() or {})
         self._report("creating the cluster")
-        command = self._shell.pyswarm("init", *flags)
+        command = self._shell.pyswarm("init", *given)
         try:
             self._shell.output(*command)
         except OperationFailed:
-            if any(flag.startswith("--advertise-addr") for flag in flags) or not (own := self.address_to_advertise()):
+            if any(flag.startswith("--advertise-addr") for flag in given) or not (own := self.address_to_advertise()):
                 raise
             self._shell.output(*command, "--advertise-addr", own)
         swarm = self._shell.swarm() or {}
@@ -222,7 +225,4 @@ class NewNode:
 
 def hides_public_address(advertised: str, ssh_client: str) -> bool:
     """Return whether a host advertises a private address, while its SSH connection has come from the internet."""
-    try:
-        return ip_address(ssh_client).is_global and not ip_address(advertised).is_global
-    except ValueError:  # a host name, or SSH has not told the address
-        return False
+    return is_public(ssh_client) and is_ip_address(advertised) and not is_public(advertised)

@@ -53,6 +53,9 @@ class ClusterSpec(TypedDict, total=False):
     NodeGracePeriod: int
 
 
+NetworkConversion = TypedDict("NetworkConversion", {"Stage": str, "WaitsFor": list[str], "Error": str})
+
+
 class Cluster(Meta):
     Spec: ClusterSpec
     TLSInfo: TLSInfo
@@ -61,6 +64,7 @@ class Cluster(Meta):
     SubnetSize: int
     DataPathPort: int
     FeatureLevel: NotRequired[int]
+    NetworkConversion: NotRequired[NetworkConversion]
 
 
 class Swarm(Cluster):
@@ -109,10 +113,16 @@ class Node(Meta):
     Tunnel: NotRequired[Tunnel]
     PortTakeovers: NotRequired[list[PortTakeover]]
     Clones: NotRequired[list[str]]
+    NatAddress: NotRequired[str]
 
 
 Peer = TypedDict("Peer", {"NodeID": str, "Addr": str})
-DataPath = TypedDict("DataPath", {"State": str, "Problems": list[str]})
+
+
+class DataPath(TypedDict):
+    State: str
+    Problems: list[str]
+    IsPlainInPublic: NotRequired[bool]
 
 
 class SwarmInfo(TypedDict, total=False):
@@ -123,6 +133,7 @@ class SwarmInfo(TypedDict, total=False):
     Error: str
     RemoteManagers: list[Peer] | None
     JoinProgress: str
+    Addresses: dict[str, str]
     HasSeveralAddresses: bool
     HasDockerSwarm: bool
     DataPath: DataPath

@@ -50,7 +50,7 @@ class AdminNodeCalls:
     def recover(self, request: RecoveryRequest) -> NoReturn:
         raise NodeForAdmins
 
-    def has_several_addresses(self) -> NoReturn:
+    def link_addresses(self) -> NoReturn:
         raise NodeForAdmins
 
     def volume_removal(self, name: str) -> NoReturn:

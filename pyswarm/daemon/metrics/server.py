@@ -16,10 +16,10 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
 from core.errors import FailedPrecondition, PyswarmError
+from core.host_port import parse_host_port
 from core.linux.filesystems import Space
 from core.logs import logger
 from pyswarm.daemon.metrics.containers import SampleCollector
-from pyswarm.daemon.node.addresses import parse_host_port
 from worker.usage.meter import Meter
 
 if TYPE_CHECKING:  # a worker does not load the manager's modules at its start

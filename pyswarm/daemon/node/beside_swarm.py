@@ -11,8 +11,9 @@ from typing import Any, TypeVar
 
 from core.docker import engine_swarm
 from core.errors import FailedPrecondition
+from core.host_port import parse_host_port
 from core.ports import DATA_PATH_PORT, MANAGER_PORT
-from pyswarm.daemon.node.addresses import ANY_ADDRESS, parse_host_port
+from pyswarm.daemon.node.addresses import ANY_ADDRESS
 from pyswarm.daemon.node_api import InitRequest, JoinRequest, RecoveryRequest, RestoreRequest
 
 _Request = TypeVar("_Request", InitRequest, JoinRequest, RecoveryRequest, RestoreRequest)

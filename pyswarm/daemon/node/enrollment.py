@@ -25,6 +25,7 @@ from core.errors import (
     ResourceExhausted,
     Unavailable,
 )
+from core.host_port import HostPort, parse_host_port
 from core.late_imports import import_late
 from core.logs import logger
 from core.model import Availability
@@ -39,7 +40,7 @@ from identity.root import issued_at, root_digest
 from identity.tokens import JoinToken, parse_token
 from proto import ca_pb2 as pb
 from proto.ca_pb2_grpc import BootstrapStub
-from pyswarm.daemon.node.addresses import HostPort, bootstrap_address, parse_host_port
+from pyswarm.daemon.node.addresses import bootstrap_address
 
 TIMEOUT = 20.0
 """The time limit for each manager in seconds."""

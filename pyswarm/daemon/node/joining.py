@@ -5,18 +5,12 @@ from functools import partial
 
 from core.clock import WallClock
 from core.errors import InvalidArgument
+from core.host_port import parse_host_port
 from identity.credentials import Credentials
 from proto.ca_pb2 import JoiningAddresses
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.node import enrollment
-from pyswarm.daemon.node.addresses import (
-    NodeAddresses,
-    interface_addresses,
-    links_in,
-    node_addresses,
-    parse_host_port,
-    source_address,
-)
+from pyswarm.daemon.node.addresses import NodeAddresses, interface_addresses, links_in, node_addresses, source_address
 from pyswarm.daemon.node.beside_swarm import check_cluster_port, with_listen_port
 from pyswarm.daemon.node.engine import engine_info
 from pyswarm.daemon.node.keychain import Keychain, new_keychain

@@ -403,8 +403,8 @@ class LocalNodeApi:
             homes=member.volumes.homes,
         )
 
-    def has_several_addresses(self) -> bool:
-        return len(links_in(interface_addresses())) > 1
+    def link_addresses(self) -> dict[str, str]:
+        return {name: addresses[0] for name, addresses in links_in(interface_addresses()).items()}
 
     def networks(self) -> tuple[KnownNetwork, ...]:
         return self._member.networks if self._member is not None else ()

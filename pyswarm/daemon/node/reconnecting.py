@@ -3,8 +3,9 @@
 from dataclasses import replace
 
 from core.errors import InvalidArgument
+from core.host_port import parse_host_port
 from pyswarm.daemon.config import DaemonConfig
-from pyswarm.daemon.node.addresses import ANY_ADDRESS, forget_interfaces, node_addresses, parse_host_port, without_alias
+from pyswarm.daemon.node.addresses import ANY_ADDRESS, forget_interfaces, node_addresses, without_alias
 from pyswarm.daemon.node.state import Membership, StateDir
 from pyswarm.daemon.node_api import ReconnectRequest
 

@@ -11,6 +11,7 @@ from typing import BinaryIO
 import raft
 from core.clock import WallClock
 from core.errors import FailedPrecondition, Unavailable
+from core.host_port import parse_host_port
 from core.model import Role
 from identity.model import NodeIdentity
 from manager.server import recovery
@@ -18,7 +19,7 @@ from manager.server.manager import Manager
 from manager.state.backup import BlobData
 from manager.state.log_keys import with_log_key
 from pyswarm.daemon.config import DaemonConfig
-from pyswarm.daemon.node.addresses import own_address, parse_host_port
+from pyswarm.daemon.node.addresses import own_address
 from pyswarm.daemon.node.joining import save_membership
 from pyswarm.daemon.node.keychain import load_keychain
 from pyswarm.daemon.node.member import Member

@@ -5,6 +5,7 @@ from dataclasses import replace
 from core.errors import InvalidArgument
 from core.levels import FIRST
 from core.model import Cluster, ClusterSpec
+from core.model.tunnels import Conversion
 from core.ports import DATA_PATH_PORT
 from core.settings.volumes import parse_policy
 from manager.control.api import Rotations
@@ -31,8 +32,9 @@ def read_update(body: object, current: ClusterSpec) -> tuple[ClusterSpec, Rotati
     if body in (None, {}):
         return current, Rotations()
     spec, rotations = read_cluster_spec(Fields(body), current.force_rotate)
-    if isinstance(body, dict) and "EncryptNetworks" in body and spec.encrypt_networks != current.encrypt_networks:
-        raise InvalidArgument("EncryptNetworks cannot be changed: set the option encrypted of each new network")
+    is_stated = isinstance(body, dict) and "EncryptNetworks" in body
+    if is_stated and current.encrypt_networks and not spec.encrypt_networks:
+        raise InvalidArgument("EncryptNetworks cannot be turned off: give a new network the option encrypted=false")
     return spec, rotations
 
 
@@ -145,7 +147,13 @@ def show_cluster(cluster: Cluster) -> api.Cluster:
         "SubnetSize": cluster.subnet_size or SUBNET_SIZE,
         "DataPathPort": cluster.data_path_port or DATA_PATH_PORT,
         "FeatureLevel": max(FIRST, cluster.level),  # not in Docker's API
+        **omit_none(NetworkConversion=_show_conversion(cluster.conversion) if cluster.conversion else None),
     }
+
+
+def _show_conversion(conversion: Conversion) -> api.NetworkConversion:
+    stage = "failed" if conversion.error else conversion.stage.name.lower()
+    return {"Stage": stage, "WaitsFor": list(conversion.awaited), "Error": conversion.error}
 
 
 def show_swarm(cluster: Cluster) -> api.Swarm:

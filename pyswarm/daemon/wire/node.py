@@ -61,7 +61,7 @@ def show_node(node: Node, roots: Roots) -> api.Node:
         },
         "Status": {"State": api_name(node.status.state), **omit_zero(Message=_message(node), Addr=node.status.addr)},
         **omit_none(ManagerStatus=_show_manager(node.manager) if node.manager else None, Tunnel=_show_tunnel(node)),
-        **omit_zero(PortTakeovers=_show_takeovers(node), Clones=list(node.clones)),
+        **omit_zero(PortTakeovers=_show_takeovers(node), Clones=list(node.clones), NatAddress=node.nat_address),
     }
 
 

@@ -107,6 +107,7 @@ def _facts(node: api.Node) -> list[View]:
         State=show_state(node),
         Role=show_role(node),
         Address=node["Status"].get("Addr", ""),
+        NAT=node.get("NatAddress", ""),
         CPUs=f"{resources.get('NanoCPUs', 0) / 10**9:g}",
         Memory=show_size(resources.get("MemoryBytes", 0)),
         Platform=f"{platform.get('OS', '')}/{platform.get('Architecture', '')}",

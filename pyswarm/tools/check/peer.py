@@ -8,7 +8,8 @@ from contextlib import closing
 
 from core.clock import WallClock
 from core.errors import FailedPrecondition, InvalidArgument, PyswarmError
-from pyswarm.daemon.node.addresses import HostPort, source_address
+from core.host_port import HostPort
+from pyswarm.daemon.node.addresses import source_address
 from pyswarm.daemon.node.enrollment import clock_difference
 from pyswarm.tools.check.findings import (
     RELAY,

@@ -7,8 +7,8 @@ from base64 import b64encode
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
+from core.host_port import parse_host_port
 from pyswarm.client.lookups import manager_address
-from pyswarm.daemon.node.addresses import parse_host_port
 from tests.e2e.beside_swarm import facts
 from tests.e2e.beside_swarm.facts import WEB, Facts, Observer
 from tests.e2e.beside_swarm.sides import Both, Side

@@ -6,146 +6,30 @@ They use the kernel's WireGuard if it exists, and else wireguard-go. test_kernel
 import os
 import socket
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
 from core.linux.host_changes import HostChanges, Part
 from core.linux.nftables import Nftables
-from core.model import NetworkPeer, NetworkSettings, Subnet
+from core.model import NetworkPeer
 from core.model.tunnels import PORT, USERSPACE, Tunnel
 from core.ports import DATA_PATH_PORT
-from tests.support.lab.encryption import MARKER, Capture, Stream, arrives, vxlan_frame
+from tests.support.lab.encryption import MARKER, arrives, vxlan_frame
 from tests.support.system.apt import install
-from tests.support.system.namespaces import Hosts, Namespace, run, tcp_client, udp_client, udp_server
+from tests.support.system.namespaces import run, tcp_client, udp_client, udp_server
+from tests.support.system.tunnel_world import IS_USERSPACE, MEMBERS, OTHER, PLAIN, SECRET, World, address, network_id
 from tests.support.waiting import wait_for
-from worker.network.kernel import Kernel, interfaces
-from worker.network.namespace import call_in
-from worker.network.plan import bridge_name, device_name, mac_address
-from worker.network.state import KnownNetwork
+from worker.network.kernel import interfaces
+from worker.network.plan import device_name
 from worker.network.tunnel import device
-from worker.network.tunnel.encryption import Encryption
-from worker.network.tunnel.plan import KEEPALIVE, PeerState
-from worker.network.tunnel.wireguard import KernelWireGuard, UserspaceWireGuard, encryption_problem
+from worker.network.tunnel.plan import KEEPALIVE
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
 
-IS_USERSPACE = bool(encryption_problem(userspace=False))
-SECRET, OTHER, PLAIN = 1, 2, 3
-MEMBERS = {SECRET: (1, 2), OTHER: (1, 3), PLAIN: (1, 2)}
-"""The nodes with a container in each network."""
 _MTU_DISCOVER, _DO_NOT_FRAGMENT = 10, 2
-
-
-def address(network: int, node: int) -> str:
-    return f"10.{network}.0.{10 + node}"
-
-
-def network_id(network: int) -> str:
-    return f"net{network}".ljust(25, "x")
-
-
-class Node:
-    def __init__(self, hosts: Hosts, number: int, folder: Path) -> None:
-        self.id = f"node{number}"
-        self.address = f"192.168.55.{number}"
-        self.host = hosts.host(number)
-        self.key_file = folder / self.id
-        self.certificate = b"first"
-        self.networks: dict[str, KnownNetwork] = {}
-        self.containers: dict[int, Namespace] = {}
-        for network in (network for network, nodes in MEMBERS.items() if number in nodes):
-            bridge, own = bridge_name(network_id(network)), address(network, number)
-            self.host.ip(f"link add {bridge} up type bridge")
-            self.host.ip(f"address add 10.{network}.0.1/16 dev {bridge}")
-            self.containers[network] = hosts.container(self.host, bridge, own, mac_address((own,)), f"10.{network}.0.1")
-        self.start()
-
-    def start(self) -> None:
-        self.encryption = self.host.call(Encryption, self.id, self.key_file, self.certificate, IS_USERSPACE)
-        self.kernel = self.host.call(Kernel, self.id, self.encryption)
-        self.kernel.restore(self.networks)
-
-    def apply(self, networks: dict[str, KnownNetwork]) -> dict[str, str]:
-        self.networks = networks
-        return self.host.call(self.kernel.apply, networks)
-
-    def stop(self) -> None:
-        self.host.call(self.kernel.remove)
-        self.kernel.close()
-
-    @property
-    def namespace(self) -> Path:
-        return Path("/run/netns", self.encryption.device.namespace)
-
-    def peers(self) -> dict[bytes, PeerState]:
-        wireguard = UserspaceWireGuard() if IS_USERSPACE else KernelWireGuard()
-        return call_in(self.namespace, lambda: wireguard.peers(self.encryption.device.name), "the tunnel")
-
-    def send_in_tunnel(self, payload: bytes, to: str) -> None:
-        with call_in(self.namespace, lambda: udp_client(to, DATA_PATH_PORT), "the tunnel") as sock:
-            sock.send(payload)
-
-
-class World:
-    def __init__(self, stack: ExitStack, folder: Path) -> None:
-        self.hosts = Hosts(stack)
-        self.nodes = {number: Node(self.hosts, number, folder) for number in (1, 2, 3)}
-        for node in self.nodes.values():
-            stack.callback(node.stop)
-        self.members = dict(MEMBERS)
-        self.tunnels: dict[int, Tunnel] = {}
-        self._addresses = (f"100.64.0.{number}" for number in range(1, 255))
-        self.send()
-        for number, node in self.nodes.items():
-            assert node.encryption.report is not None
-            self.tunnels[number] = Tunnel(node.encryption.report.key, next(self._addresses))
-        self.send()
-
-    def networks(self, own: int) -> dict[str, KnownNetwork]:
-        found = {}
-        for network, numbers in self.members.items():
-            subnets = (Subnet(f"10.{network}.0.0/16", f"10.{network}.0.1"),)
-            options = {} if network == PLAIN else {"encrypted": ""}
-            settings = NetworkSettings(f"n{network}", 4096 + network, subnets, options=options)
-            peers = {f"t{number}": self._peer(network, number) for number in numbers}
-            if own in numbers:
-                found[network_id(network)] = KnownNetwork(network_id(network), settings, peers)
-        return found
-
-    def _peer(self, network: int, number: int) -> NetworkPeer:
-        node, tunnel = self.nodes[number], None if network == PLAIN else self.tunnels.get(number)
-        return NetworkPeer(f"t{number}", (address(network, number),), node.id, node.address, tunnel=tunnel)
-
-    def send(self, numbers: Sequence[int] = (1, 2, 3)) -> None:
-        for number in numbers:
-            assert self.nodes[number].apply(self.networks(number)) == {}
-
-    def stream(self, network: int, sender: int, receiver: int) -> closing[Stream]:
-        server = self.nodes[receiver].containers[network].call(udp_server, 0)
-        port = server.getsockname()[1]
-        client = self.nodes[sender].containers[network].call(udp_client, address(network, receiver), port)
-        return closing(Stream(client, server, period=0.02))
-
-    def capture(self, number: int) -> closing[Capture]:
-        return closing(self.nodes[number].host.call(Capture))
-
-    def rotate(self, number: int) -> Iterator[None]:
-        """Replace the node's key. Yield after each step."""
-        node = self.nodes[number]
-        node.certificate += b"+"
-        node.encryption.keys.set_certificate(node.certificate)
-        node.encryption.begin_rotation()
-        new = Tunnel(node.encryption.keys.next_public, next(self._addresses))
-        both = replace(self.tunnels[number], next_key=new.key, next_address=new.address)
-        for self.tunnels[number] in (both, replace(both, may_switch=True), new):
-            self.send()
-            yield
-        assert node.encryption.report is not None
-        assert (node.encryption.report.key, node.encryption.report.next_key) == (new.key, b"")
 
 
 @pytest.fixture(scope="module")
@@ -340,6 +224,19 @@ def test_node_behind_a_nat_sends_keepalives_and_is_reached_at_another_port(world
         stream.wait()
     assert capture.to_port(40000)
     assert world.nodes[1].peers()[world.tunnels[2].key].peer.keepalive == 0
+
+
+def test_conversion_loses_no_datagram_of_the_full_size(world: World) -> None:
+    with world.stream(SECRET, 1, 2) as session:  # the leader, too, waits for the handshakes
+        session.wait()
+    with world.stream(PLAIN, 1, 2, size=1450 - 28) as stream:
+        first = stream.wait()
+        for _ in world.convert():
+            last = stream.wait()
+        with world.capture(1) as capture:
+            stream.wait()
+    assert stream.lost(first, last) <= 1  # the bridge moves its entry to the other device in two steps
+    assert (capture.count(MARKER), capture.to_port(DATA_PATH_PORT)) == (0, [])
 
 
 @pytest.mark.nightly

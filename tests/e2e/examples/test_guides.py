@@ -1,7 +1,8 @@
 """Follows docs/guides on a laptop with four hosts, and compares the output of the commands with the pages.
 
 The guides continue one another. The hosts have pyswarm already, pebble stands in for Let's Encrypt, and a folder for
-the S3 bucket. tests/api/stacks/test_pipelines.py runs the pipelines.
+the S3 bucket. tests/api/stacks/test_pipelines.py runs the pipelines, and
+tests/e2e/places/test_guide.py the guide for several places.
 """
 
 import re
@@ -177,6 +178,6 @@ def reader(tmp_path: Path, guides: tuple[str, ...]) -> Iterator[LabReader]:
     ],
 )
 def test_guides_work_as_written(reader: LabReader, guides: tuple[str, ...]) -> None:
-    assert sorted(GUIDES + FAILOVER) == sorted(page.stem for page in (DOCS / "guides").iterdir())
+    assert sorted((*GUIDES, *FAILOVER, "several-places")) == sorted(page.stem for page in (DOCS / "guides").iterdir())
     for guide in guides:
         reader.follow(guide, reader.events().get(guide, {}))

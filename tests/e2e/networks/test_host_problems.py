@@ -67,12 +67,6 @@ def test_firewall_is_reported_until_it_has_a_rule_for_the_networks(host: Namespa
     assert host.call(kernel.problems, NETWORKS) == ()
 
 
-def test_small_mtu_of_the_link_to_other_nodes_is_reported(host: Namespace, kernel: Kernel) -> None:
-    host.ip("link set eth0 mtu 1400")
-    (problem,) = (report.message for report in host.call(kernel.problems, NETWORKS))
-    assert "MTU of 1400, so containers get 1350: use the same MTU on all nodes" in problem
-
-
 def test_program_on_the_vxlan_port_is_reported(host: Namespace, kernel: Kernel) -> None:
     host.ip(f"link add {bridge_name(ID)} type bridge")
     with closing(host.call(udp_server, DATA_PATH_PORT)):

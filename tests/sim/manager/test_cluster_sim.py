@@ -11,7 +11,7 @@ from collections import Counter
 import pytest
 
 from core.model import TransferStep
-from tests.support.cluster_sim.encryption_run import EncryptionSimulation
+from tests.support.cluster_sim.encryption_run import ConversionSimulation, EncryptionSimulation
 from tests.support.cluster_sim.image_run import ImageSimulation
 from tests.support.cluster_sim.native_run import NativeSimulation
 from tests.support.cluster_sim.route_run import RouteSimulation
@@ -70,6 +70,12 @@ def test_cluster_with_encryption_keeps_all_rules_and_settles(seed: int) -> None:
     OUTCOMES.update(run_seed(seed, kind=EncryptionSimulation).outcomes)
 
 
+@pytest.mark.parametrize("seed", seeds(DEFAULT_ENCRYPTION_SEEDS))
+def test_cluster_with_a_conversion_keeps_all_rules_and_settles(seed: int) -> None:
+    print(f"to repeat: CLUSTER_SEEDS={seed} pytest {__file__} -k conversion")
+    OUTCOMES.update(run_seed(seed, kind=ConversionSimulation).outcomes)
+
+
 @pytest.mark.parametrize("seed", seeds(DEFAULT_NATIVE_SEEDS))
 def test_cluster_with_native_nodes_keeps_all_rules_and_settles(seed: int) -> None:
     print(f"to repeat: CLUSTER_SEEDS={seed} pytest {__file__} -k native")
@@ -93,6 +99,7 @@ if len(seeds()) >= SEEDS_FOR_ALL_ACTIONS:
 
     def test_tasks_start_in_encrypted_networks_and_nodes_switch_their_keys() -> None:
         assert {"encrypted start", "switch"} <= OUTCOMES.keys()
+        assert OUTCOMES["converted"]
 
     def test_both_kinds_of_node_get_tasks() -> None:
         assert {"native task", "task for an engine"} <= OUTCOMES.keys()

@@ -1,17 +1,19 @@
 """The networks of the simulated cluster: the leader's updates, and each node's copy."""
 
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
 from core.clock import MILLISECOND, SECOND
 from core.codec import load
-from core.model import NetworkPeer, NetworkUpdate, NodeState
+from core.model import NetworkAck, NetworkPeer, NetworkSettings, NetworkUpdate, NodeState
 from core.model.tunnels import TunnelReport
-from core.settings.network_options import is_encrypted
 from manager.networks.network_feed import NetworkFeed
 from tests.support.cluster_sim.tunnels import NodeKeys, allow_switch, store_report
 from tests.support.fakes.feeds import term_without_writes
+from worker.network.state import KnownNetwork
+from worker.network.tunnel.plan import nodes_to_check
 
 if TYPE_CHECKING:
     from tests.support.cluster_sim.world import World
@@ -53,7 +55,8 @@ def lead(world: "World") -> NetworkFeed:
     """Return a new leader's `NetworkFeed`, built from the store alone."""
     clock = SimClock(world)
     store = world.cluster.store
-    feed = NetworkFeed(term_without_writes(store, clock, clock.call_later, world.sessions, world.task_released))
+    term = term_without_writes(store, clock, clock.call_later, world.sessions, world.task_released, world.cluster.write)
+    feed = NetworkFeed(term)
     feed.allow_switch = partial(allow_switch, world)
     feed.begin([node.id for node in store.nodes() if node.status.state is not NodeState.DOWN])
     return feed
@@ -67,13 +70,17 @@ class HeldNetworks:
         self.peers: dict[str, dict[str, NetworkPeer]] = {}
         """The peers that the node has received, by network id and task id."""
         self.keys = NodeKeys(world, node_id)
-        self._encrypted: set[str] = set()
+        self._settings: dict[str, NetworkSettings] = {}
         self._world = world
         self._node_id = node_id
         self._session = 0
         self._parts: list[NetworkUpdate] = []
         self._busy_until = 0
         self._acknowledged_at = 0
+
+    @property
+    def known(self) -> dict[str, KnownNetwork]:
+        return {key: KnownNetwork(key, self._settings[key], peers) for key, peers in self.peers.items()}
 
     def new_session(self) -> None:
         self._session += 1
@@ -97,8 +104,7 @@ class HeldNetworks:
         for change in update.changes:
             if change.settings is not None:
                 self.peers[change.network_id] = {}
-                if is_encrypted(change.settings.options):
-                    self._encrypted.add(change.network_id)
+                self._settings[change.network_id] = change.settings
             peers = self.peers[change.network_id]
             for task_id in change.removed_peers:
                 peers.pop(task_id, None)
@@ -107,15 +113,18 @@ class HeldNetworks:
             del self.peers[network_id]
         if not update.more:
             self._on_applied()
-            held = (peer for key in self._encrypted & self.peers.keys() for peer in self.peers[key].values())
+            known = self.known
+            held = [peer for network in known.values() if network.uses_tunnel for peer in network.peers.values()]
             self.keys.applied([peer for peer in held if peer.node_id == self._node_id])
+            unconnected = nodes_to_check(known, self._node_id) - {peer.node_id for peer in held if peer.tunnel}
+            report = self.keys.report and replace(self.keys.report, unconnected=tuple(sorted(unconnected)))
             self._acknowledged_at = max(self._acknowledged_at, self._world.now + self._world.latency())
-            acknowledge = partial(self._acknowledge, session, update.version, self.keys.report)
+            acknowledge = partial(self._acknowledge, session, update.version, report)
             self._world.after(self._acknowledged_at - self._world.now, acknowledge)
 
     def _acknowledge(self, session: int, version: int, report: TunnelReport | None) -> None:
         if session == self._session and self._node_id in self._world.sessions:
-            self._world.networks.acked(self._node_id, version)
+            self._world.networks.acked(self._node_id, NetworkAck(version, tunnel=report))
             if report is not None:
                 self._world.after(WRITE_TIME, partial(self._store, session, report))
 

@@ -14,7 +14,7 @@ from core.model import BackupSnapshot, GenericResource, Node, NodeDescription, N
 from core.model.tunnels import WIREGUARD
 from core.settings.volumes import BACKUP_CHECKS, HOMES, PARTNERS, RESTIC, RSYNC
 from manager.control.nodes import forget_node
-from manager.dispatcher.nodes import register, set_state
+from manager.dispatcher.nodes import Machine, register, set_state
 from manager.queries.ingress_network import create_ingress_network
 from manager.state.store import Commit, EventKind
 from manager.storage.feed import concerned_nodes
@@ -114,7 +114,9 @@ class World:
         self.agents[made.id].connect()
 
     def register(self, agent: SimAgent) -> None:
-        self.cluster.write(lambda tx: register(tx, agent.id, agent.description, agent.address, "", self.cluster.now))
+        self.cluster.write(
+            lambda tx: register(tx, agent.id, agent.description, Machine(addr=agent.address), self.cluster.now)
+        )
         self.sessions[agent.id] = agent
 
     def disconnect(self, agent: SimAgent) -> None:

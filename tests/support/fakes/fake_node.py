@@ -160,8 +160,8 @@ class FakeNode:
         else:
             raise NotManager(in_swarm=self.local.state == "active")
 
-    def has_several_addresses(self) -> bool:
-        return False
+    def link_addresses(self) -> dict[str, str]:
+        return {}
 
     def status(self) -> LocalNode:
         if self.cluster is None:

@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping
 
 from core.clock import Clock
 from manager.dispatcher.feed import CallLater, Session, Term
-from manager.state.store import Store
+from manager.state.store import Store, Transaction
 
 
 def term_without_writes(
@@ -13,9 +13,10 @@ def term_without_writes(
     call_later: CallLater,
     sessions: Mapping[str, Session],
     release: Callable[[str], None] = lambda task_id: None,
+    submit: Callable[[Callable[[Transaction], None]], None] = lambda decide: None,
 ) -> Term:
-    """Return a term that drops the feeds' changes of the store."""
-    return Term(store, clock, call_later, sessions, release, lambda *change: None, lambda *report: None)
+    """Return a term that drops the feeds' changes of nodes, and by default their other changes."""
+    return Term(store, clock, call_later, sessions, release, lambda *change: None, lambda *report: None, submit)
 
 
 class CountingSession:

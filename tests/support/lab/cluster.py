@@ -7,7 +7,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from http.client import HTTPConnection, HTTPException
 from ipaddress import IPv4Network
 from pathlib import Path
@@ -19,15 +19,16 @@ import psutil
 import pytest
 
 from core.errors import PyswarmError
+from core.host_port import parse_host_port
 from pyswarm.client.connection import Client
 from pyswarm.client.lookups import manager_address
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.daemon.config import NATIVE_SOCKET
-from pyswarm.daemon.node.addresses import parse_host_port
 from pyswarm.daemon.node.state import DEFAULT_STATE_DIR
 from pyswarm.tools.dev import Host, Lab, LabConfig, LabError
 from pyswarm.tools.dev.init import ENGINE_SOCKET
 from tests.support.commands.pyswarm_here import pyswarm
+from tests.support.lab.encryption import userspace_wireguard
 from tests.support.servers.engine_api import EngineApi
 from tests.support.waiting import wait_for
 
@@ -38,6 +39,10 @@ NUMBER = int(os.environ.get("PYSWARM_TEST_LAB", "81")) + _WORKER
 CONFIG = LabConfig(
     name=f"pstest{NUMBER}", root=Path(f"/var/lib/pyswarm-test{NUMBER}"), subnet=IPv4Network(f"10.213.{NUMBER}.0/24")
 )
+
+ENCRYPTED = bool(os.environ.get("PYSWARM_TEST_ENCRYPTED"))
+"""Whether all clusters that `Cluster` creates have encrypted networks."""
+_DEFAULT_FLAGS = ("--encrypt-networks",) if ENCRYPTED else ()
 
 _LOG_LINES = 40
 _CALLS = (
@@ -113,7 +118,7 @@ class Cluster:
         return subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
     def init(self, name: str = "m1", *arguments: str) -> None:
-        self.pyswarm(name, "init", "--advertise-addr", self.host(name).address, *arguments)
+        self.pyswarm(name, "init", "--advertise-addr", self.host(name).address, *_DEFAULT_FLAGS, *arguments)
 
     def token(self, role: str, manager: str = "m1") -> str:
         token: str = self.api(manager).get("/swarm")["JoinTokens"][role.capitalize()]
@@ -155,7 +160,7 @@ class Cluster:
         """Create a cluster of `hosts`, by default of all: m1, m2, ... are managers, and w1, w2, ... are workers."""
         names = [host.name for host in hosts or self.hosts]
         self.start_daemons(*names)
-        self.pyswarm("m1", "init", "--advertise-addr", self._advertised("m1"), *settings)
+        self.pyswarm("m1", "init", "--advertise-addr", self._advertised("m1"), *_DEFAULT_FLAGS, *settings)
         for name in names[1:]:
             self.join(name, "manager" if name.startswith("m") else "worker")
         self.wait_ready(len(names))
@@ -376,7 +381,8 @@ def new_hosts(
         if not on_disk:
             subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=711", "tmpfs", CONFIG.root], check=True)
         lab.up(managers, workers, hardened=hardened, native=native, disk_size=disk_size)
-        yield Cluster(lab)
+        with userspace_wireguard() if ENCRYPTED else nullcontext():
+            yield Cluster(lab)
     except (Exception, pytest.fail.Exception):
         print(daemon_logs(), flush=True)  # the hosts are gone when pytest writes its report
         raise

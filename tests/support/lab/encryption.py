@@ -73,9 +73,11 @@ class Stream:
     """Sends numbered datagrams with MARKER in one direction, and records their arrival, until `close`.
 
     `receiver` must be bound, and `sender` connected to it. Without responses, only the sender can begin a handshake.
+    Datagrams are padded to `size` bytes.
     """
 
-    def __init__(self, sender: socket.socket, receiver: socket.socket, period: float = 0.01) -> None:
+    def __init__(self, sender: socket.socket, receiver: socket.socket, period: float = 0.01, size: int = 0) -> None:
+        self._padded = MARKER.ljust(size - 4)
         self.sent = 0
         self.arrivals: dict[int, float] = {}
         self._sender, self._receiver, self._period = sender, receiver, period
@@ -88,13 +90,13 @@ class Stream:
     def _send(self) -> None:
         while not self._closed.wait(self._period):
             with suppress(OSError):  # an ICMP error about an earlier datagram
-                self._sender.send(MARKER + struct.pack("!I", self.sent))
+                self._sender.send(self._padded + struct.pack("!I", self.sent))
             self.sent += 1
 
     def _receive(self) -> None:
         while not self._closed.is_set():
             with suppress(TimeoutError):
-                self.arrivals[int.from_bytes(self._receiver.recv(100)[-4:], "big")] = time.monotonic()
+                self.arrivals[int.from_bytes(self._receiver.recv(1 << 16)[-4:], "big")] = time.monotonic()
 
     def wait(self) -> int:
         """Wait until a datagram arrives that was sent after this call. Return its number."""

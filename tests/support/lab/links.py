@@ -12,6 +12,8 @@ from tests.support.processes import slow_line
 
 THIS_MACHINE = "uplink"
 """Stands for a host's name in `far_away`, to put the test's own clients far away."""
+HOME_ADDRESS = "192.168.77.2"
+"""The address of each host behind a NAT."""
 _SWITCH = f"{CONFIG.name}-switch"
 _MAIN_BRIDGE = "br0"
 _NAT = """
@@ -22,19 +24,33 @@ ip address add 192.168.77.2/24 dev eth0
 ip route add default via 192.168.77.1
 ip -n nat address add 192.168.77.1/24 dev inner
 ip -n nat address add {address}/24 dev eth0
+ip -n nat address add {public}/24 dev eth0
 ip -n nat link set inner up
 ip -n nat link set eth0 up
 ip netns exec nat nft 'table ip nat {{ chain out {{ type nat hook postrouting priority 100; masquerade random; }}; }}'
+ip netns exec nat nft 'table ip nat {{ chain in {{ type nat hook prerouting priority -100; {forward}; }}; }}'
 ip netns exec nat sysctl -qw net.ipv4.ip_forward=1 net.netfilter.nf_conntrack_udp_timeout_stream=30
 """
 
 
-def put_behind_nat(host: Host) -> None:
-    """Give the host a private address until its next boot. A router with its former address lets in only responses.
+def public_address(host: Host) -> str:
+    """Return the address that `make_public` gives the host. Only the lab's hosts reach it."""
+    return f"198.51.100.{host.address.rpartition('.')[2]}"
 
-    The router forgets an idle UDP connection after 30 s.
+
+def make_public(host: Host) -> None:
+    """Give the host a second address outside the private ranges, until its next boot."""
+    host.run("ip", "address", "add", f"{public_address(host)}/24", "dev", "eth0")
+
+
+def put_behind_nat(host: Host) -> None:
+    """Give the host a private address until its next boot. A router takes its former and its public address.
+
+    The router lets in only responses, and SSH at the former address, which stands for the user's way in from the same
+    LAN. It forgets an idle UDP connection after 30 s.
     """
-    host.run("sh", "-ec", _NAT.format(address=host.address))
+    ssh = f"ip daddr {host.address} tcp dport 22 dnat to {HOME_ADDRESS}"
+    host.run("sh", "-ec", _NAT.format(address=host.address, public=public_address(host), forward=ssh))
 
 
 @contextmanager

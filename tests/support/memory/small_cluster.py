@@ -34,7 +34,7 @@ from core.model.traffic import NO_REPORTS, RouteCounts
 from manager.control import services
 from manager.control.releases.controller import ReleaseSupervisor
 from manager.controllers import new_controllers
-from manager.dispatcher.nodes import register, set_state
+from manager.dispatcher.nodes import Machine, register, set_state
 from manager.dispatcher.reports import record_statuses
 from manager.routing.traffic import ServiceTraffic
 from manager.state.controller_runner import ControllerRunner
@@ -186,7 +186,7 @@ class SmallCluster:
 
     def reconnect(self, node_id: str) -> None:
         node = self.node(node_id)
-        self.write(lambda tx: register(tx, node_id, node.description, node.status.addr, "", self.now))
+        self.write(lambda tx: register(tx, node_id, node.description, Machine(addr=node.status.addr), self.now))
         self.settle()
 
     def create(self, spec: ServiceSpec) -> Service:

@@ -31,7 +31,7 @@ from core.model.status import CPU
 from core.settings.labels import STACK
 from manager.diagnosis import status_of
 from manager.diagnosis.cluster import merged, of_objects
-from manager.dispatcher.nodes import register, set_state
+from manager.dispatcher.nodes import Machine, register, set_state
 from manager.notifications.causes import Problem, problems_in
 from manager.notifications.damping import Damping
 from manager.notifications.notifiers import MOST_QUEUED, of_notifiers, record_attempt, with_losses, with_news
@@ -145,11 +145,11 @@ def stall(cluster: Watched, engine_error: str = "") -> None:
     description = cluster.node("a").description
     if engine_error:
         broken = replace(description, engine_error=engine_error)
-        cluster.write(lambda tx: register(tx, "a", broken, "192.0.2.1", "", cluster.now))
+        cluster.write(lambda tx: register(tx, "a", broken, Machine(addr="192.0.2.1"), cluster.now))
     else:
         cluster.write(lambda tx: set_state(tx, "a", NodeState.DOWN, "", lambda _: True, cluster.now))
     cluster.wait(5)
-    cluster.write(lambda tx: register(tx, "a", description, "192.0.2.1", "", cluster.now))
+    cluster.write(lambda tx: register(tx, "a", description, Machine(addr="192.0.2.1"), cluster.now))
 
 
 def test_node_that_is_often_silent_gives_a_message_also_with_a_new_leader_until_it_is_steady(cluster):

@@ -9,4 +9,6 @@ beside working containers still responds. The response also shows which tasks th
   node probes only nodes with a task that has an alternative, and a limited number of them each second.
 - A closed port, a wrong MTU and heavy loss are reported to the leader (`data_path.py`). For this, the leader gives each
   node up to four partners, which it probes even before any task runs.
+
+`relay_ports.py` also connects to the partners' relays.
 """

@@ -5,9 +5,12 @@ A firewall outside the hosts, and a path that loses only large packets (an MTU b
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from core.model.network import DataPathState, NetworkPeer
+from core.model.node_addresses import is_public
 from core.model.status import MTU_REMEDY, NodeReport, ReportCode
+from core.model.tunnels import ENCRYPT_COMMAND, tunnel_remedy
 from core.settings.zones import FAR
 from worker.network.peers.link import Link
 
@@ -18,27 +21,36 @@ class DataPath:
     blocked: int = 0
     """The number of partners from which or to which packets are lost."""
     problems: tuple[NodeReport, ...] = ()
+    is_plain_in_public: bool = False
+    """Whether the ingress network is plain, and this node or a partner has a public address."""
 
 
-def judge(links: Mapping[NetworkPeer, Link], hostname: str, port: int, mtu: int) -> DataPath:
-    """Return the result for the node `hostname`, which has `links` to its partners in a plain network."""
+class OwnEnd(NamedTuple):
+    """This node in the ingress network."""
+
+    hostname: str
+    address: str
+    port: int
+    """The UDP port of the packets between the nodes."""
+    mtu: int
+    is_encrypted: bool = False
+    is_behind_nat: bool = False
+
+
+def judge(links: Mapping[NetworkPeer, Link], own: OwnEnd) -> DataPath:
+    """Return the result for a node that has `links` to its partners."""
     state = DataPathState.CHECKED if links else DataPathState.UNCHECKED
     if any(link.is_unchecked for link in links.values()):
         state = DataPathState.CHECKING
     affected = [link for link in links.values() if link.is_closed or link.loses_large]
     problems = (
-        *_closed_ports(links, hostname, port),
-        *_lost_large_packets(links, hostname, mtu),
-        *_heavy_loss(links, hostname),
+        *_closed_paths(links, own),
+        *_lost_large_packets(links, own.hostname, own.mtu),
+        *_heavy_loss(links, own.hostname),
+        *_smaller_mtu(links, own),
     )
-    return DataPath(state, len(affected), problems)
-
-
-def judge_encrypted(links: Mapping[NetworkPeer, Link], hostname: str, port: int) -> DataPath:
-    """Do the same for an encrypted network. Single closed paths are left to the check of the tunnel's handshakes."""
-    reaches_nobody = all(link.is_closed for link in links.values())
-    closed = tuple(_closed_ports(links, hostname, port)) if reaches_nobody else ()
-    return DataPath(DataPathState.CHECKED, problems=(*closed, *_heavy_loss(links, hostname)))
+    has_public_path = any(is_public(own.address) or is_public(peer.node_addr) for peer in links)
+    return DataPath(state, len(affected), problems, has_public_path and not own.is_encrypted)
 
 
 def far_nodes(links: Mapping[NetworkPeer, Link], reported: Mapping[str, int]) -> Mapping[str, int]:
@@ -53,8 +65,32 @@ def far_nodes(links: Mapping[NetworkPeer, Link], reported: Mapping[str, int]) ->
     return {name: time for name, time in measured.items() if time >= FAR}
 
 
-def _closed_ports(links: Mapping[NetworkPeer, Link], hostname: str, port: int) -> Iterator[NodeReport]:
-    blocked = [peer for peer, link in links.items() if link.is_closed]
+def _closed_paths(links: Mapping[NetworkPeer, Link], own: OwnEnd) -> Iterator[NodeReport]:
+    # A node behind a NAT reports its paths itself.
+    blocked = [peer for peer, link in links.items() if link.is_closed and (own.is_behind_nat or not peer.is_behind_nat)]
+    if not blocked or (own.is_encrypted and len(blocked) < len(links)):
+        return  # the check of the tunnel's handshakes reports single paths
+    if own.is_behind_nat:
+        message = _behind_nat(blocked, own)
+        yield NodeReport(ReportCode.DATA_PATH, message, _ids_unless_all(blocked, links))
+    else:
+        yield from _closed_ports(links, blocked, own.hostname, own.port)
+
+
+def _behind_nat(blocked: Collection[NetworkPeer], own: OwnEnd) -> str:
+    if own.is_encrypted:
+        remedy = tunnel_remedy(both_behind_nat=all(peer.is_behind_nat for peer in blocked))
+    else:
+        remedy = (
+            f"run `{ENCRYPT_COMMAND}`, after which this node needs no open port. If the NAT is a provider's, you can "
+            f"open UDP port {own.port} in its firewall instead"
+        )
+    return f"{own.hostname} is behind a NAT, and networks and published ports fail with {_names(blocked)}: {remedy}"
+
+
+def _closed_ports(
+    links: Mapping[NetworkPeer, Link], blocked: Collection[NetworkPeer], hostname: str, port: int
+) -> Iterator[NodeReport]:
     senders = _names(peer for peer in blocked if not links[peer].receives)
     receivers = _names(peer for peer in blocked if links[peer].receives)
     for source, target in ((senders, hostname), (hostname, receivers)):
@@ -74,6 +110,15 @@ def _lost_large_packets(links: Mapping[NetworkPeer, Link], hostname: str, mtu: i
             f"large requests and responses hang: {MTU_REMEDY}"
         )
         yield NodeReport(ReportCode.LARGE_PACKETS, message, _ids_unless_all(lossy, links))
+
+
+def _smaller_mtu(links: Mapping[NetworkPeer, Link], own: OwnEnd) -> Iterator[NodeReport]:
+    if larger := [peer for peer, link in links.items() if link.mtu > own.mtu > 0]:
+        message = (
+            f"containers on {own.hostname} get an MTU of {own.mtu}, and those on {_names(larger)} a larger one: give "
+            "the links of all nodes the same MTU, or large UDP datagrams are lost"
+        )
+        yield NodeReport(ReportCode.HOST, message)
 
 
 def _heavy_loss(links: Mapping[NetworkPeer, Link], hostname: str) -> Iterator[NodeReport]:

@@ -12,18 +12,18 @@ from typing import NamedTuple
 from core.clock import SECOND
 from core.logs import logger
 from core.model import tunnels
-from core.model.network import NetworkPeer, node_mac_address
+from core.model.network import DataPathState, NetworkPeer, node_mac_address
 from core.ports import DATA_PATH_PORT
 from worker.network import rtnetlink
 from worker.network.peers import frames
-from worker.network.peers.data_path import DataPath, far_nodes, judge, judge_encrypted
+from worker.network.peers.data_path import DataPath, OwnEnd, far_nodes, judge
 from worker.network.peers.frames import Device, Frame, Kind
 from worker.network.peers.link import Link
 from worker.network.peers.responder import Responder
 from worker.network.peers.steering import Unusable, alternatives, tasks_on
 from worker.network.peers.tracker import Path, Peers, Target
-from worker.network.plan import device_name
-from worker.network.state import KnownNetwork, Networks
+from worker.network.plan import devices_of, own_address, sending_device_name
+from worker.network.state import KnownNetwork, Networks, is_behind_nat
 
 _MOST_READ = 1000
 _SO_TIMESTAMPNS = 35
@@ -58,6 +58,7 @@ class Prober:
         self._on_problems = on_problems
         self._peers = Peers(node_id)
         self._networks: Networks = {}
+        self._address = ""
         self._own_tasks: list[tuple[str, str]] = []
         """Like `unusable`, for the tasks on this node that have an alternative."""
         self._ended: Unusable = frozenset()
@@ -68,7 +69,7 @@ class Prober:
         """Those of `_task_ids` that had not ended at the start of the round."""
         self._mask = frames.ANY_TASK
         self._devices: dict[str, Device] = {}
-        """By network id."""
+        """By name."""
         self._tokens: Mapping[Path, bytes] = {}
         self._paths: Mapping[bytes, Path] = {}
         """By token."""
@@ -81,9 +82,14 @@ class Prober:
         avoided = (target for target in targets if target.task_ids and not self._peers.links[target.path].is_reachable)
         return sorted({target.address for target in avoided})
 
+    def responding_partners(self) -> list[NetworkPeer]:
+        links = ((partner, self._peers.links[path]) for path, partner in self._peers.partners.items())
+        return [partner for partner, link in links if link.has_responded and link.is_reachable]
+
     def follow(self, networks: Networks) -> None:
         """Take the networks that a manager has sent. Call this before they are set up with `unusable`."""
         self._networks = networks
+        self._address = own_address(networks, self._node_id)
         self._peers.follow(networks if self._responder.works else {})
         self._tokens = {path: self._tokens.get(path) or os.urandom(frames.TOKEN_SIZE) for path in self._peers.targets}
         self._paths = {token: path for path, token in self._tokens.items()}
@@ -100,8 +106,9 @@ class Prober:
     async def respond(self) -> None:
         """Let the kernel respond on the devices that the networks have now."""
         async with self._responding:
-            found = ((key, _device_of(key, self._devices.get(key))) for key in self._networks)
-            self._devices = {key: device for key, device in found if device is not None}
+            names = (name for network in self._networks.values() for name in devices_of(network))
+            found = (_device_of(name, self._devices.get(name)) for name in names)
+            self._devices = {device.name: device for device in found if device is not None}
             wanted = tuple(self._devices.values()), self._mask
             if wanted != self._responses:
                 self._responses = wanted
@@ -145,7 +152,7 @@ class Prober:
         return frozenset((network_id, task_id) for network_id, task_id in self._own_tasks if has_ended(task_id))
 
     def _send(self, sock: socket.socket, target: Target) -> None:
-        device = self._devices.get(target.path.network_id)
+        device = self._devices.get(sending_device_name(self._networks[target.path.network_id]))
         if device is None:  # this is reported as the network's error
             return
         link = self._peers.links[target.path]
@@ -183,13 +190,19 @@ class Prober:
             self._on_problems()
 
     def _find_result(self, links: Mapping[NetworkPeer, Link]) -> DataPath:
-        hostname = os.uname().nodename
         ingress = next((network for network in self._networks.values() if network.settings.ingress), None)
-        if ingress is not None and ingress.is_encrypted:
-            return judge_encrypted(links, hostname, tunnels.PORT)
-        port = ingress.settings.data_path_port if ingress is not None else 0
-        device = self._devices.get(ingress.id) if ingress is not None else None
-        return judge(links, hostname, port or DATA_PATH_PORT, device.mtu if device is not None else 0)
+        if ingress is None:
+            return DataPath(DataPathState.UNCHECKED)
+        device = self._devices.get(sending_device_name(ingress))
+        own = OwnEnd(
+            hostname=os.uname().nodename,
+            address=self._address,
+            port=tunnels.PORT if ingress.is_encrypted else ingress.settings.data_path_port or DATA_PATH_PORT,
+            mtu=device.mtu if device is not None else 0,
+            is_encrypted=ingress.is_encrypted,
+            is_behind_nat=is_behind_nat(self._networks, self._node_id),
+        )
+        return judge(links, own)
 
 
 def _read_frame(sock: socket.socket) -> Frame | None:
@@ -198,9 +211,8 @@ def _read_frame(sock: socket.socket) -> Frame | None:
     return frames.parse(data, seconds * SECOND + nanoseconds)
 
 
-def _device_of(network_id: str, known: Device | None) -> Device | None:
-    """Return the network's device; None if it is missing. Its MTU is read only if it is not the `known` one."""
-    name = device_name(network_id)
+def _device_of(name: str, known: Device | None) -> Device | None:
+    """Return the device; None if it is missing. Its MTU is read only if it is not the `known` one."""
     try:
         number = socket.if_nametoindex(name)
         if known is not None and known.number == number:

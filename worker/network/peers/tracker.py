@@ -152,8 +152,8 @@ def _targets(network: KnownNetwork, node_id: str) -> Iterator[Target]:
         return
     is_encrypted = network.is_encrypted
     partners = {peer.node_id: peer for peer in network.peers.values() if peer.probed_host and peer.responds_to_probes}
-    if is_encrypted:  # only nodes that use each other have a tunnel
-        partners = {key: peer for key, peer in partners.items() if key in network.peers and network.peers[key].tunnel}
+    if is_encrypted:
+        partners = {key: peer for key, peer in partners.items() if peer.tunnel}
     tasks: dict[str, list[NetworkPeer]] = {}
     for group in alternatives(network):
         for peer in group:

@@ -21,7 +21,9 @@ from core.model.tunnels import PORT
 from worker.network import rtnetlink
 from worker.network.links import query, run_all, run_batch
 from worker.network.namespace import call_in
+from worker.network.plan import Underlay
 from worker.network.tunnel.plan import (
+    TOO_LARGE,
     PeerState,
     TunnelPlan,
     configured,
@@ -40,6 +42,9 @@ CHECK_PERIOD = 10.0
 _PORT_TIMEOUT = 2.0
 _DISCARD_PORT = 9
 _LOCAL_TABLE = 100
+_FRAGMENTING_TABLE = 101
+"""The number of a routing table, and the priority of its rule."""
+_ANY_SIZE = 65_000
 
 
 class TunnelDevice:
@@ -51,15 +56,17 @@ class TunnelDevice:
         self.name = f"pwg{host}"
         self.namespace = f"pyswarm-{host}"
         self._path = Path("/run/netns", self.namespace)
-        self.underlay = ""
-        """The arguments of `ip link add` that put a VXLAN device on the tunnel; empty if there is no tunnel."""
+        self.underlay: Underlay | None = None
+        """None if there is no tunnel."""
         self.generation = 0
         """Changes when the device is created or deleted."""
         self.unreachable: tuple[str, ...] = ()
         """The ids of the nodes with which handshakes fail."""
         self._plan: TunnelPlan | None = None
-        self._is_current = False
-        """Whether the kernel is known to have `_plan`."""
+        self._is_applied = False
+        """Whether the last call of `apply` has succeeded."""
+        self._must_read = False
+        """Whether another program may have changed the device since."""
         self._states: Mapping[bytes, PeerState] = {}
         self._waiting: dict[bytes, float] = {}
         """For each peer without a needed session: since when, in monotonic time."""
@@ -71,17 +78,18 @@ class TunnelDevice:
 
     def forget(self) -> None:
         """Make the next call of `apply` read the kernel's state."""
-        self._is_current = False
+        self._must_read = True
 
     def apply(self, plan: TunnelPlan) -> None:
-        old, is_current, self._is_current = self._plan, self._is_current, False
+        old, is_current = self._plan, self._is_applied and not self._must_read
+        self._is_applied = self._must_read = False
         current = old if is_current and old is not None and old.mtu == plan.mtu else None
         is_new = current is None and not self._is_intact(plan.mtu)
         if is_new:
             self._create(plan)
         if current != plan:
             self._inside(lambda: self._change(current, plan))
-        self._plan, self._is_current = plan, True
+        self._plan, self._is_applied = plan, True
         known = old.nodes.keys() if old is not None else set()
         self._waiting = {key: since for key, since in self._waiting.items() if key in plan.nodes}
         self._waiting |= dict.fromkeys(plan.nodes.keys() - known, time.monotonic())
@@ -91,19 +99,26 @@ class TunnelDevice:
             self._inside(lambda: _begin_handshakes(plan, plan.nodes.keys() & known))
 
     @property
+    def connected(self) -> set[str]:
+        """The ids of the nodes with which a handshake has succeeded, and none is missing."""
+        nodes = self._plan.nodes if self._plan is not None else {}
+        done = (key for key, state in self._states.items() if state.handshake and key not in self._waiting)
+        return {nodes[key] for key in done if key in nodes}
+
+    @property
     def is_check_due(self) -> bool:
         now = time.monotonic()
-        has_new_peers = any(since + HANDSHAKE_DELAY > self._checked for since in tuple(self._waiting.values()))
-        return self._is_current and (has_new_peers or now > self._checked + CHECK_PERIOD)
+        has_new_peers = any(since + CHECK_PERIOD > self._checked for since in tuple(self._waiting.values()))
+        return self._is_applied and (has_new_peers or now > self._checked + CHECK_PERIOD)
 
     def check_handshakes(self) -> None:
         """Begin the missing handshakes and keepalives, and update `unreachable`. Damage raises an error."""
-        if self._is_current and (plan := self._plan) is not None:
+        if self._is_applied and (plan := self._plan) is not None:
             self._inside(lambda: self._check_handshakes(plan))
 
     def remove(self) -> None:
         """Delete the device, the VXLAN devices on it, and the namespace."""
-        self.underlay, self.unreachable, self._plan, self._is_current, self._waiting = "", (), None, False, {}
+        self.underlay, self.unreachable, self._plan, self._is_applied, self._waiting = None, (), None, False, {}
         self._delete()
 
     def _inside(self, function: Callable[[], T]) -> T:
@@ -111,16 +126,12 @@ class TunnelDevice:
 
     def _is_intact(self, mtu: int) -> bool:
         """Return whether a complete device with this MTU exists. If so, set `underlay`."""
-        self.underlay = ""
+        self.underlay = None
         with suppress(FailedPrecondition):  # the namespace or the device is missing
             (link,) = self._inside(lambda: query("ip", "-details", "link", "show", self.name))
             if self._inside(_has_route) and (link["mtu"], link["linkinfo"]["info_kind"]) == (mtu, self._wireguard.kind):
-                self._set_underlay(link["ifindex"])
-        return bool(self.underlay)
-
-    def _set_underlay(self, index: int) -> None:
-        # With `dev`, the kernel deletes the VXLAN devices together with the tunnel, which starts the repair.
-        self.underlay = f"link-netns {self.namespace} type vxlan dev if{index}"
+                self.underlay = Underlay(self.namespace, link["ifindex"])
+        return self.underlay is not None
 
     def _create(self, plan: TunnelPlan) -> None:
         self._delete()
@@ -143,7 +154,7 @@ class TunnelDevice:
             f"route add default dev {self.name}",  # the last step shows that the device is complete
         ]
         self._inside(lambda: run_all(lines))
-        self._set_underlay(self._inside(lambda: socket.if_nametoindex(self.name)))
+        self.underlay = Underlay(self.namespace, self._inside(lambda: socket.if_nametoindex(self.name)))
         _wait_for_port(is_open=True)  # wireguard-go needs up to a second
 
     def _delete(self) -> None:
@@ -158,9 +169,11 @@ class TunnelDevice:
 
     def _change(self, current: TunnelPlan | None, plan: TunnelPlan) -> None:
         """Change the device from `current` to `plan`. If `current` is None, read the device's state."""
-        if current is None or current.senders != plan.senders:
+        if current is None or (current.senders, current.fragments) != (plan.senders, plan.fragments):
             with closing(Nftables()) as nftables:  # an open socket would keep a deleted namespace
                 nftables.run(replacement(filter_table(plan)))
+            if plan.fragments:
+                self._let_fragment()
         if current is None:
             peers = configured(self._wireguard.peers(self.name), plan.peers, time.time())
             links = query("ip", "-4", "address", "show", self.name)
@@ -172,6 +185,20 @@ class TunnelDevice:
         lines = [f"address add {address}/32 dev {self.name}" for address in wanted - addresses]
         run_all(lines + [f"address delete {address}/32 dev {self.name}" for address in addresses - wanted])
         self._wireguard.set(self.name, plan.key.private, peer_changes(peers, plan.peers))
+
+    def _let_fragment(self) -> None:
+        """Make the namespace fragment large packets before it encrypts them.
+
+        If its route has too small an MTU, a VXLAN device drops the packet and sends an ICMP error, which a client's
+        firewall may block. So that route accepts any size. The packet filter then chooses one with the true MTU.
+        """
+        if not query("ip", "rule", "show", "priority", str(_FRAGMENTING_TABLE)):
+            lines = [
+                f"route replace default dev {self.name} table {_FRAGMENTING_TABLE}",
+                f"route replace default dev {self.name} mtu {_ANY_SIZE}",
+                f"rule add priority {_FRAGMENTING_TABLE} fwmark {TOO_LARGE} lookup {_FRAGMENTING_TABLE}",
+            ]
+            run_all(lines)
 
     def _check_handshakes(self, plan: TunnelPlan) -> None:
         self._checked = now = time.monotonic()

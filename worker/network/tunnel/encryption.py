@@ -9,7 +9,7 @@ from worker.network.plan import DEFAULT_LINK, NodeLink
 from worker.network.state import Networks
 from worker.network.tunnel.device import TunnelDevice
 from worker.network.tunnel.keys import Keys
-from worker.network.tunnel.plan import own_tunnel, tunnel_plan
+from worker.network.tunnel.plan import nodes_to_check, own_tunnel, tunnel_plan
 from worker.network.tunnel.wireguard import KernelWireGuard, UserspaceWireGuard, encryption_problem
 
 
@@ -29,6 +29,9 @@ class Encryption:
         self._lock = threading.Lock()
         self._may_exist = True
         """Whether the host may have a tunnel."""
+        self._to_check: frozenset[str] = frozenset()
+        self._error = ""
+        """Why the last call of `apply` could not set up the device."""
 
     @property
     def features(self) -> tuple[str, ...]:
@@ -39,7 +42,10 @@ class Encryption:
     @property
     def report(self) -> TunnelReport | None:
         key = self.keys.current
-        return TunnelReport(key.public, self.keys.next_public, self.device.unreachable) if key else None
+        if key is None:
+            return None
+        unconnected = tuple(sorted(self._to_check - self.device.connected))
+        return TunnelReport(key.public, self.keys.next_public, self.device.unreachable, unconnected, self._error)
 
     def restore(self, networks: Networks) -> None:
         """Record the networks from before the daemon's restart."""
@@ -47,9 +53,10 @@ class Encryption:
             self.device.restore(tunnel_plan(networks, self._node_id, key, DEFAULT_LINK))
 
     def apply(self, networks: Networks, link: NodeLink) -> None:
-        """Set up the tunnel for `networks`, or remove it if none is encrypted."""
+        """Set up the tunnel for `networks`, or remove it if none uses it."""
         with self._lock:
-            is_needed = any(network.is_encrypted for network in networks.values())
+            self._to_check, self._error = nodes_to_check(networks, self._node_id), ""
+            is_needed = any(network.uses_tunnel for network in networks.values())
             if not is_needed or self.problem:
                 if self._may_exist:
                     self.device.remove()
@@ -62,7 +69,11 @@ class Encryption:
                 self.keys.switch()
             key = self.keys.current or self.keys.create_key()
             self._may_exist = True
-            self.device.apply(tunnel_plan(networks, self._node_id, key, link))
+            try:
+                self.device.apply(tunnel_plan(networks, self._node_id, key, link))
+            except (FailedPrecondition, OSError) as error:
+                self._error = str(error)
+                raise
 
     def begin_rotation(self) -> None:
         """Create the next key if the node has a key and a newer certificate."""

@@ -8,12 +8,14 @@ from core.linux.filter_tables import Table
 from core.model.tunnels import Tunnel
 from core.ports import DATA_PATH_PORT
 from worker.network.plan import NodeLink
-from worker.network.state import Networks
+from worker.network.state import Networks, is_behind_nat
 
 KEEPALIVE = 25
 """Seconds between two packets that keep the mapping of a NAT."""
 SESSION_LIFETIME = 180
 """Seconds after which WireGuard needs a new handshake."""
+TOO_LARGE = 1
+"""The mark of packets that the tunnel's namespace has to fragment."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,11 +56,13 @@ class TunnelPlan(NamedTuple):
     """The ids of the nodes, by the key to which this node sends."""
     senders: Mapping[tuple[int, int], frozenset[str]]
     """The tunnel addresses that may send to each network. The keys are the UDP port and the VXLAN id."""
+    fragments: bool = False
+    """Whether a network has the MTU of a plain one, so that its largest packets do not fit into the tunnel."""
 
 
 def own_tunnel(networks: Networks, node_id: str) -> Tunnel:
     """Return the leader's description of this node's tunnel; an empty one if there is none."""
-    peers = (peer for network in networks.values() if network.is_encrypted for peer in network.peers.values())
+    peers = (peer for network in networks.values() if network.uses_tunnel for peer in network.peers.values())
     return next((peer.tunnel for peer in peers if peer.node_id == node_id and peer.tunnel), Tunnel())
 
 
@@ -66,16 +70,17 @@ def tunnel_plan(networks: Networks, node_id: str, key: KeyPair, link: NodeLink) 
     own = own_tunnel(networks, node_id)
     address = {own.key: own.address, own.next_key: own.next_address}.get(key.public, "")
     peers, nodes, senders = {}, {}, {}
-    for network in filter(lambda network: network.is_encrypted, networks.values()):
-        members = (peer for peer in network.peers.values() if not peer.probed_host)
-        others = {peer.node_id: peer for peer in members if peer.node_id != node_id}
+    carried = [network for network in networks.values() if network.uses_tunnel]
+    has_nat = is_behind_nat(networks, node_id)
+    for network in carried:
+        others = {peer.node_id: peer for peer in network.peers.values() if peer.node_id != node_id and peer.tunnel}
         addresses = set()
         for other in others.values():
             # Other nodes do not know this node before it has an address, and a refused handshake is repeated after 5 s.
             if not address or other.tunnel is None or not other.node_addr:
                 continue
             tunnel = other.tunnel
-            keepalive = KEEPALIVE if link.may_use_nat(other.node_addr) else 0
+            keepalive = KEEPALIVE if has_nat or link.may_use_nat(other.node_addr) else 0
             peers[tunnel.key] = Peer(tunnel.address, other.node_addr, keepalive)
             nodes[tunnel.key] = other.node_id
             addresses.add(tunnel.address)
@@ -83,7 +88,14 @@ def tunnel_plan(networks: Networks, node_id: str, key: KeyPair, link: NodeLink) 
                 peers[tunnel.next_key] = Peer(tunnel.next_address, other.node_addr)
                 addresses.add(tunnel.next_address)
         senders[network.settings.data_path_port or DATA_PATH_PORT, network.settings.vni] = frozenset(addresses)
-    return TunnelPlan(key, address, link.tunnel_mtu, peers, nodes, senders)
+    fragments = any(network.has_plain_mtu for network in carried)
+    return TunnelPlan(key, address, link.tunnel_mtu, peers, nodes, senders, fragments)
+
+
+def nodes_to_check(networks: Networks, node_id: str) -> frozenset[str]:
+    """Return the ids of the nodes that this node must reach through the tunnel before a conversion can go on."""
+    checked = (network for network in networks.values() if network.uses_tunnel and not network.is_encrypted)
+    return frozenset(peer.node_id for network in checked for peer in network.peers.values()) - {node_id}
 
 
 def peer_changes(current: Mapping[bytes, Peer], wanted: Mapping[bytes, Peer]) -> dict[bytes, Peer | None]:
@@ -132,4 +144,8 @@ def filter_table(plan: TunnelPlan) -> Table:
             chains[f"network_{vni}"] = (f"ip saddr {{ {', '.join(sorted(addresses))} }} accept",)
             jumps.setdefault(port, []).append(f"{vni} : jump network_{vni}")
     chains["input"] = tuple(f"udp dport {port} @th,96,24 vmap {{ {', '.join(to)} }}" for port, to in jumps.items())
-    return Table("ip pyswarm", {}, {"input": "type filter hook input priority 0; policy drop;"}, chains, {})
+    hooks = {"input": "type filter hook input priority 0; policy drop;"}
+    if plan.fragments:
+        hooks["output"] = "type route hook output priority 0;"
+        chains["output"] = (f"meta length > {plan.mtu} meta mark set {TOO_LARGE}",)
+    return Table("ip pyswarm", {}, hooks, chains, {})

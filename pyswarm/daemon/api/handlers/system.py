@@ -84,13 +84,17 @@ async def _show_local_swarm(node: NodeApi) -> api.SwarmInfo:
         "Error": status.error,
         "RemoteManagers": peers or None,
     }
-    # Docker has none of the next three fields.
+    # Docker has none of the next fields.
     if status.join_progress:
         local["JoinProgress"] = status.join_progress
-    if status.state == "inactive" and node.has_several_addresses():
-        local["HasSeveralAddresses"] = True
+    if status.state == "inactive" and (addresses := node.link_addresses()):
+        local["Addresses"] = addresses
+        if len(addresses) > 1:
+            local["HasSeveralAddresses"] = True
     if (probed := status.data_path) is not None:
         local["DataPath"] = {"State": probed.state.value, "Problems": [item.message for item in probed.problems]}
+        if probed.is_plain_in_public:
+            local["DataPath"]["IsPlainInPublic"] = True
     if not status.is_manager:
         return local
     try:

@@ -7,9 +7,10 @@ from pathlib import Path
 import pytest
 
 from core.errors import InvalidArgument
+from core.host_port import HostPort
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.node import addresses
-from pyswarm.daemon.node.addresses import HostPort, lost_address, node_addresses, own_address, remember_interfaces
+from pyswarm.daemon.node.addresses import lost_address, node_addresses, own_address, remember_interfaces
 from pyswarm.daemon.node.reconnecting import save_addresses
 from pyswarm.daemon.node.state import Membership, StateDir
 from pyswarm.daemon.node_api import ReconnectRequest

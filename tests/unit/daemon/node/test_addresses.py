@@ -3,14 +3,8 @@
 import pytest
 
 from core.errors import InvalidArgument
-from pyswarm.daemon.node.addresses import (
-    HostPort,
-    bootstrap_address,
-    choose_address,
-    interface_addresses,
-    parse_host_port,
-    source_address,
-)
+from core.host_port import HostPort, parse_host_port
+from pyswarm.daemon.node.addresses import bootstrap_address, choose_address, interface_addresses, source_address
 
 ONE = {"lo": ["127.0.0.1"], "eth0": ["192.0.2.7", "2001:db8::7"], "docker0": ["172.17.0.1"], "veth1": ["10.0.0.1"]}
 

@@ -11,11 +11,12 @@ from typing import Any
 import pytest
 
 from core.errors import FailedPrecondition, PermissionDenied, PyswarmError, Unavailable
+from core.host_port import HostPort
 from core.model import Role
 from identity.files import NodeKeys, save
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.node import bootstrap, local
-from pyswarm.daemon.node.addresses import HostPort, NodeAddresses
+from pyswarm.daemon.node.addresses import NodeAddresses
 from pyswarm.daemon.node.local import LocalNodeApi
 from pyswarm.daemon.node.state import NODE_FILE, Membership, StateDir
 from pyswarm.daemon.node_api import AlreadyInSwarm, InitRequest, JoinRequest, LocalNode, NotInSwarm, NotManager

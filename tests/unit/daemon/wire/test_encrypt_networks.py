@@ -1,4 +1,4 @@
-"""The cluster's setting EncryptNetworks, which only `init` sets."""
+"""The cluster's setting EncryptNetworks."""
 
 import pytest
 
@@ -8,9 +8,13 @@ from pyswarm.daemon.wire.cluster import read_update, show_cluster_spec
 
 
 @pytest.mark.parametrize("value", [False, True])
-def test_update_may_repeat_or_omit_the_setting_but_not_change_it(value: bool) -> None:
+def test_update_may_repeat_or_omit_the_setting(value: bool) -> None:
     current = ClusterSpec(encrypt_networks=value)
     assert read_update(show_cluster_spec(current), current)[0] == current
     read_update({"Name": "default"}, current)
-    with pytest.raises(InvalidArgument, match="EncryptNetworks cannot be changed"):
-        read_update({"EncryptNetworks": not value}, current)
+
+
+def test_setting_can_be_turned_on_but_not_off() -> None:
+    assert read_update({"EncryptNetworks": True}, ClusterSpec())[0].encrypt_networks
+    with pytest.raises(InvalidArgument, match="EncryptNetworks cannot be turned off"):
+        read_update({"EncryptNetworks": False}, ClusterSpec(encrypt_networks=True))

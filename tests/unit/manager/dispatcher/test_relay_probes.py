@@ -3,24 +3,25 @@ import socket
 from collections.abc import Callable
 
 from core.model import Silence
-from manager.dispatcher import relay_probes
-from manager.dispatcher.relay_probes import RelayProbes, relay_responds
+from core.transport import relay_port
+from core.transport.relay_port import relay_responds
+from manager.dispatcher.relay_probes import RelayProbes
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 
 
 async def test_only_a_process_that_closes_the_connection_responds(monkeypatch) -> None:
-    monkeypatch.setattr(relay_probes, "PERIOD", 0.5)
+    monkeypatch.setattr(relay_port, "PROBE_TIMEOUT", 0.5)
 
     async def close(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.read()
         writer.close()
 
     async with await asyncio.start_server(close, "127.0.0.1", 0) as server:
-        assert await relay_responds(*server.sockets[0].getsockname())
+        assert await relay_responds("node", *server.sockets[0].getsockname())
     with socket.create_server(("127.0.0.1", 0)) as frozen:
         address = frozen.getsockname()
-        assert not await relay_responds(*address)
-    assert not await relay_responds(*address)
+        assert not await relay_responds("node", *address)
+    assert not await relay_responds("node", *address)
 
 
 class _Writes:
@@ -38,7 +39,7 @@ async def test_grace_period_of_a_database_node_lasts_while_its_relay_responds() 
     home = cluster.volume().node_id
     responses = [True, False, False, False]
 
-    async def probe(addr: str) -> bool:
+    async def probe(node_id: str, addr: str) -> bool:
         return responses.pop(0)
 
     probes = RelayProbes(cluster.store, _Writes(cluster), probe)

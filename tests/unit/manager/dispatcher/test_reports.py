@@ -12,7 +12,7 @@ from core.codec import encode
 from core.errors import InvalidArgument, NotFound, PermissionDenied
 from core.model import ContainerStatus, Node, NodeDescription, NodeState, NodeStatus, Silence, TaskState, TaskStatus
 from manager.dispatcher.inbox import MAX_STATUSES, StatusInbox
-from manager.dispatcher.nodes import MAX_DESCRIPTION, host_of, read_register, register, set_state
+from manager.dispatcher.nodes import MAX_DESCRIPTION, Machine, host_of, read_register, register, set_state
 from manager.dispatcher.reports import MAX_TEXT, read_report, record_statuses
 from manager.state.store import Store, Transaction
 from proto import dispatcher_pb2 as pb
@@ -170,11 +170,11 @@ def test_invalid_subnet_of_a_host_is_refused() -> None:
 
 def test_node_cannot_register_if_it_is_not_in_the_cluster(tx: Transaction) -> None:
     with pytest.raises(NotFound):
-        register(tx, "n9", NodeDescription(), "10.0.0.1", "", 1)
+        register(tx, "n9", NodeDescription(), Machine(addr="10.0.0.1"), 1)
 
 
 def test_recovered_node_is_not_set_to_down(tx: Transaction) -> None:
-    register(tx, "n1", NodeDescription(), "10.0.0.1", "", 1)
+    register(tx, "n1", NodeDescription(), Machine(addr="10.0.0.1"), 1)
     set_state(tx, "n1", NodeState.DOWN, "heartbeat failure", lambda node_id: False, 1)
     node = tx.node("n1")
     assert node is not None

@@ -24,7 +24,7 @@ from core.settings.releases import Cause, State
 from core.settings.volumes import HOMES
 from manager.control.validation.cluster import validate_cluster_spec
 from manager.diagnosis import of_service
-from manager.dispatcher.nodes import register
+from manager.dispatcher.nodes import Machine, register
 from manager.hazards.nodes import of_drain
 from manager.queries.last_servers import last_servers, may_need
 from manager.queries.nodes import is_silent
@@ -56,7 +56,7 @@ class Stalling(Site):
         """Register the node as its agent does when the engine fails or, with an empty error, responds again."""
         node = self.node(node_id)
         description = replace(node.description, engine_error=error)
-        self.write(lambda tx: register(tx, node_id, description, node.status.addr, "", self.now))
+        self.write(lambda tx: register(tx, node_id, description, Machine(addr=node.status.addr), self.now))
         self.settle()
 
     def only(self, name: str) -> Task:

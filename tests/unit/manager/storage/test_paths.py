@@ -29,7 +29,7 @@ from core.timing import NODE_GRACE_PERIOD
 from manager.control.explain import Scratch, explain_service
 from manager.control.nodes import remove_node
 from manager.control.validation import validate_service_spec
-from manager.dispatcher.nodes import register
+from manager.dispatcher.nodes import Machine, register
 from manager.queries.paths import orders_of
 from manager.server.recovery import with_first_node
 from manager.state.backup import read_copy, write_copy
@@ -117,7 +117,7 @@ class Hosts(SmallCluster):
     def power_on(self, name: str) -> None:
         description = self.node(name).description
         assert description is not None
-        self.write(lambda tx: register(tx, name, description, "", "", self.now))
+        self.write(lambda tx: register(tx, name, description, Machine(addr=""), self.now))
         self.settle()
 
     def drain(self, name: str) -> None:

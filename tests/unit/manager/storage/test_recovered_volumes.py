@@ -8,7 +8,7 @@ from core.levels import LEVEL, LEVEL_0_4
 from core.model import BackupSnapshot, NodeSpec, NodeVolumes, Placement, Role, Service, Volume, VolumeAction, VolumeJob
 from core.model import VolumeJobKind as Job
 from core.settings.retention import Retention
-from manager.dispatcher.nodes import register
+from manager.dispatcher.nodes import Machine, register
 from manager.server.recovery import recover, with_first_node
 from manager.storage.volumes import problems
 from tests.support.memory.stage import make_node
@@ -43,7 +43,7 @@ class Lost(VolumeCluster):
         if self.store.node(node_id) is None:
             self.put_node(replace(make_node(node_id), description=None))
         description = replace(self._description, hostname=hostname)
-        self.write(lambda tx: register(tx, node_id, description, "192.0.2.1", "", self.now))
+        self.write(lambda tx: register(tx, node_id, description, Machine(addr="192.0.2.1"), self.now))
         self.change_node(node_id, volumes=NodeVolumes())
         self.wait(5)
 

@@ -9,12 +9,15 @@ from core.model import NetworkPeer
 from core.model.network import DataPathState
 from core.model.status import ReportCode
 from pyswarm.client.data_path import data_path_warnings
-from worker.network.peers.data_path import DataPath, judge, judge_encrypted
+from worker.network.peers.data_path import DataPath, OwnEnd, judge
 from worker.network.peers.frames import Frame, Kind
 from worker.network.peers.link import FAST_PERIOD, FIRST_TIMEOUT, LARGE_TIMEOUT, PERIOD, TIMEOUT, Link
+from worker.network.peers.relay_ports import RelayPortCheck
 
 M1 = NetworkPeer("id-probes", node_id="id", node_addr="10.0.0.1", probed_host="m1")
 M2 = replace(M1, node_id="other", probed_host="m2")
+OWN = OwnEnd("w1", "10.0.0.2", 4799, 1450)
+ENCRYPTED = OWN._replace(port=7948, is_encrypted=True)
 SMALL = Frame(Kind.RESPONSE, mtu=1450)
 LARGE = SMALL._replace(is_large=True)
 COMPLAINT = Frame(Kind.COMPLAINT)
@@ -22,7 +25,7 @@ OPEN = Link().after(PERIOD, [SMALL], has_sent_large=False, has_leader=True)
 
 
 def result(link: Link) -> DataPath:
-    return judge({M1: link}, "w1", 4799, 1450)
+    return judge({M1: link}, OWN)
 
 
 def after(link: Link, seconds: float, *frames: Frame, has_leader: bool = True) -> Link:
@@ -35,7 +38,7 @@ def after(link: Link, seconds: float, *frames: Frame, has_leader: bool = True) -
 def test_check_ends_with_the_first_response() -> None:
     assert result(Link()) == DataPath(DataPathState.CHECKING)
     assert result(OPEN) == DataPath(DataPathState.CHECKED)
-    assert judge({}, "w1", 4799, 1450) == DataPath(DataPathState.UNCHECKED)
+    assert judge({}, OWN) == DataPath(DataPathState.UNCHECKED)
 
 
 @pytest.mark.parametrize(("start", "timeout"), [(Link(), FIRST_TIMEOUT), (OPEN, TIMEOUT)])
@@ -72,8 +75,14 @@ def test_lost_large_packets_are_reported_until_one_returns() -> None:
     assert (problem.code, problem.ids) == (ReportCode.LARGE_PACKETS, ())
     assert problem.message.startswith("large packets (MTU 1450) are lost between w1 and m1 (10.0.0.1), so ")
     assert not result(after(link, 1, SMALL, LARGE)).problems
-    (problem,) = judge({M1: link, M2: OPEN}, "w1", 4799, 1450).problems
+    (problem,) = judge({M1: link, M2: OPEN}, OWN).problems
     assert problem.ids == ("id",)
+
+
+def test_small_mtu_is_reported_only_if_a_partner_has_a_larger_one() -> None:
+    (problem,) = judge({M1: OPEN}, OWN._replace(mtu=1230)).problems
+    assert problem.message.startswith("containers on w1 get an MTU of 1230, and those on m1 (10.0.0.1) a larger one")
+    assert judge({M1: replace(OPEN, mtu=1230)}, OWN._replace(mtu=1230)).problems == ()
 
 
 def test_outage_is_neither_heavy_loss_nor_a_loss_of_large_packets() -> None:
@@ -114,9 +123,49 @@ def test_report_of_heavy_loss_ends_after_the_repair() -> None:
 
 def test_encrypted_paths_are_reported_only_if_all_are_closed() -> None:
     closed = after(Link(), FIRST_TIMEOUT)
-    assert judge_encrypted({M1: closed, M2: OPEN}, "w1", 7948) == DataPath(DataPathState.CHECKED)
-    (problem,) = judge_encrypted({M1: closed, M2: closed}, "w1", 7948).problems
+    assert judge({M1: closed, M2: OPEN}, ENCRYPTED).problems == ()
+    (problem,) = judge({M1: closed, M2: closed}, ENCRYPTED).problems
     assert (problem.code, problem.ids) == (ReportCode.DATA_PATH, ())
+
+
+def test_only_the_node_behind_a_nat_reports_its_paths() -> None:
+    closed, at_home = after(Link(), FIRST_TIMEOUT), replace(M2, is_behind_nat=True)
+    assert judge({at_home: closed}, OWN).problems == judge({at_home: closed}, ENCRYPTED).problems == ()
+    for own, partner, remedy in (
+        (OWN, M1, "pyswarm update --encrypt-networks"),
+        (ENCRYPTED, M1, "open UDP port 7948 on these nodes"),
+        (ENCRYPTED, at_home, "through a VPN"),
+    ):
+        (problem,) = judge({partner: closed}, own._replace(is_behind_nat=True)).problems
+        assert problem.message.startswith("w1 is behind a NAT")
+        assert remedy in problem.message
+
+
+@pytest.mark.parametrize(
+    ("address", "is_warned"),
+    [("192.0.2.1", True), ("2001:db8::1", True), ("172.16.0.1", False), ("100.64.0.1", False), ("fd00::1", False)],
+)
+def test_plain_network_is_noted_if_either_end_is_public(address: str, is_warned: bool) -> None:
+    partner = replace(M1, node_addr=address)
+    assert judge({partner: OPEN}, OWN).is_plain_in_public == is_warned
+    assert judge({M1: OPEN}, OWN._replace(address=address)).is_plain_in_public == is_warned
+    assert not judge({partner: OPEN}, ENCRYPTED).is_plain_in_public
+
+
+async def test_closed_relay_port_is_reported_after_three_tries_until_it_responds() -> None:
+    closed, changes = {"other"}, []
+
+    async def responds(node_id: str, address: str) -> bool:
+        return node_id not in closed
+
+    check = RelayPortCheck(lambda: [M1, M2], lambda: changes.append(check.problems), responds)
+    for _ in range(2):
+        await check.check_all()
+    assert changes == []
+    await check.check_all()
+    closed.clear()
+    await check.check_all()
+    assert [[(report.code, report.ids) for report in found] for found in changes] == [[("relay-port", ("other",))], []]
 
 
 def test_client_waits_for_the_result_and_says_if_there_is_none() -> None:

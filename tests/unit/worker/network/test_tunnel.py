@@ -1,6 +1,7 @@
 """The plans for the tunnel of encrypted networks, and the file with its keys."""
 
 from dataclasses import replace
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -10,7 +11,7 @@ from core.model.tunnels import PORT, Tunnel
 from core.ports import DATA_PATH_PORT
 from tests.unit.worker.network.networks import ADDRESSES, HERE, known, network, network_id, peer
 from worker.network.firewall_requirements import of_networks
-from worker.network.plan import NodeLink, commands, device_name, mtu, plan
+from worker.network.plan import NodeLink, Underlay, commands, device_name, mtu, plan
 from worker.network.rules import rules
 from worker.network.tunnel.keys import Keys
 from worker.network.tunnel.plan import (
@@ -78,8 +79,22 @@ def test_encrypted_network_never_uses_the_address_of_a_node() -> None:
 def test_device_outside_the_tunnel_is_replaced() -> None:
     wanted, name = plan(known(encrypted(1, OWN)), HERE), device_name(network_id(1))
     outside = wanted._replace(devices={name: wanted.devices[name]._replace(is_encrypted=False)})
-    delete, add, _ = commands(outside, wanted, "UNDERLAY").links
-    assert (delete, add.split()[7]) == (f"link delete {name}", "UNDERLAY")
+    delete, add, _ = commands(outside, wanted, Underlay("hidden", 3)).links
+    assert delete == f"link delete {name}"
+    assert " link-netns hidden type vxlan dev if3 " in add
+
+
+def test_conversion_replaces_no_device_and_keeps_the_mtu() -> None:
+    plain = network(1, OWN, OTHER)
+    checking = replace(plain.settings, is_converting=True)
+    switching = replace(checking, options={"encrypted": "true"}, is_converted=True)
+    stages = (plain.settings, checking, switching, replace(switching, is_converting=False))
+    plans = [plan(known(replace(plain, settings=settings)), HERE, LINK) for settings in stages]
+    changes = [commands(old, new, Underlay("hidden", 3)).links for old, new in pairwise(plans)]
+    assert [[line.split()[1] for line in lines] for lines in changes] == [["add", "set"], [], ["delete"]]
+    destinations = [found.nodes[port] for found in plans for port in found.ports]
+    assert destinations == 2 * [OTHER.node_addr] + 2 * [OTHER.tunnel.address]
+    assert {device.mtu for found in plans for device in found.devices.values()} == {1450}
 
 
 @pytest.mark.parametrize(

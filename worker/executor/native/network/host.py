@@ -15,6 +15,7 @@ from core.linux.filter_tables import FilterTables
 from core.linux.host_changes import HostChanges, Part
 from core.linux.nftables import Nftables
 from core.model import Protocol, Subnet
+from core.model.network import DEVICE_PREFIX
 from worker.executor.native.network import devices, plan, rules
 from worker.executor.native.network.forwarding import Forwarding
 from worker.executor.native.network.record import Record
@@ -23,7 +24,7 @@ from worker.network.bridges import gateway_command
 from worker.network.host_subnets import host_routes, host_subnets, is_engine_bridge
 from worker.network.kernel import link_indexes
 from worker.network.links import AGEING_TIME, query, run_all, run_batch
-from worker.network.plan import BRIDGE_PREFIX, DEFAULT_BRIDGE, DEFAULT_LINK, DEVICE_PREFIX, NodeLink, bridge_name, mtu
+from worker.network.plan import BRIDGE_PREFIX, DEFAULT_BRIDGE, DEFAULT_LINK, NodeLink, bridge_name, mtu
 from worker.network.state import KnownNetwork
 from worker.network.uplink import default_mtu
 from worker.task_errors import TaskError, TemporaryError

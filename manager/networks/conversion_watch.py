@@ -1,0 +1,119 @@
+"""Moves a conversion to its next stage when the nodes have applied the present one.
+
+Only the stage is stored. A new leader sends each node its networks again, and so gets new acknowledgements.
+"""
+
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+
+from core.clock import SECOND
+from core.model import Cluster, NetworkAck, Node
+from core.model.tunnels import Conversion, ConversionStage
+from manager.dispatcher.feed import Term, Timer
+from manager.networks.conversion import advance, give_up
+from manager.networks.encryption_problems import failed_handshakes
+from manager.networks.network_state import NetworkTable
+from manager.queries.encryption import conversion_stage
+from manager.queries.nodes import hostname_of, is_lost
+from manager.state.store import Transaction
+
+PERIOD = 0.5
+"""Seconds between two looks at the acknowledgements."""
+SLOW = 10 * SECOND
+"""After this time (ns) in a stage, the nodes for which it waits are named."""
+CHECK_LIMIT = 45 * SECOND
+"""The time (ns) for the check, in which WireGuard repeats a handshake eight times. Later stages have no limit."""
+_MOST_NAMED = 10
+
+_Change = Callable[[Transaction, Cluster], None]
+
+
+class ConversionWatch:
+    def __init__(self, term: Term, table: NetworkTable) -> None:
+        self._term = term
+        self._store = term.store
+        self._table = table
+        self._acks: dict[str, NetworkAck] = {}
+        """The last one of each node with a session."""
+        self._stage = ConversionStage.NONE
+        self._since = 0
+        """When (ns) this leader has first seen the stage."""
+        self._timer: Timer | None = None
+
+    def follow(self) -> None:
+        """Notice a new stage. Call this after each change of the store."""
+        stage = conversion_stage(self._store)
+        if stage is not self._stage:
+            self._stage, self._since = stage, self._term.clock.now()
+        if stage is not ConversionStage.NONE and self._timer is None:
+            self._timer = self._term.call_later(PERIOD, self._check)
+
+    def acked(self, node_id: str, ack: NetworkAck) -> None:
+        self._acks[node_id] = ack
+
+    def node_left(self, node_id: str) -> None:
+        self._acks.pop(node_id, None)
+
+    def close(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _check(self) -> None:
+        self._timer = None
+        cluster = self._store.cluster
+        if cluster is None or self._stage is ConversionStage.NONE:
+            return
+        if change := self._next_change(cluster):
+            self._term.submit(partial(_unless_outdated, cluster, change))
+        self.follow()
+
+    def _next_change(self, cluster: Cluster) -> _Change | None:
+        nodes = sorted((node for node in self._store.nodes() if not is_lost(node)), key=hostname_of)
+        awaited = [node for node in nodes if not self._is_done(node)]
+        waited = self._term.clock.now() - self._since
+        if not awaited:
+            return advance
+        if self._stage is ConversionStage.CHECKING and waited > CHECK_LIMIT:
+            return partial(give_up, reasons=self._reasons(awaited))
+        progress = Conversion(self._stage, tuple(map(hostname_of, awaited[:_MOST_NAMED])))
+        if waited > SLOW and progress != cluster.conversion:
+            return lambda tx, stored: tx.update(replace(stored, conversion=progress))
+        return None
+
+    def _is_done(self, node: Node) -> bool:
+        return not self._own_fault(node) and not self._unconnected(node)
+
+    def _own_fault(self, node: Node) -> str:
+        """Return why the node has not applied the stage; empty if it has."""
+        networks = self._table.tunnel_networks_of(node.id)
+        if not networks:
+            return ""
+        ack = self._acks.get(node.id)
+        if ack is None or ack.version < self._table.settings_version(node.id):
+            return "it has not confirmed the change: see `journalctl -u pyswarm` there"
+        if errors := [error.message for error in ack.errors if error.network_id in networks]:
+            return errors[0]
+        return ack.tunnel.error if ack.tunnel is not None else "it has no key: see `journalctl -u pyswarm` there"
+
+    def _unconnected(self, node: Node) -> list[Node]:
+        ack = self._acks.get(node.id)
+        peers = map(self._store.node, ack.tunnel.unconnected if ack is not None and ack.tunnel is not None else ())
+        return [peer for peer in peers if peer is not None and not is_lost(peer)]
+
+    def _suspects(self, node: Node) -> list[Node]:
+        """Return the node's unconnected peers, without those that have fewer failures than the node itself."""
+        peers = self._unconnected(node)
+        return [peer for peer in peers if node.nat_address or len(self._unconnected(peer)) >= len(peers)]
+
+    def _reasons(self, awaited: list[Node]) -> list[str]:
+        """Describe the nodes' own faults, or else their failed handshakes, which such a fault would explain."""
+        faults = {hostname_of(node): self._own_fault(node) for node in awaited}
+        if not any(faults.values()):
+            faults = {hostname_of(node): failed_handshakes(node, self._suspects(node)) for node in awaited}
+        return [f"{name}: {reason}" for name, reason in faults.items() if reason]
+
+
+def _unless_outdated(seen: Cluster, change: _Change, tx: Transaction) -> None:
+    if tx.cluster is not None and tx.cluster.meta.version == seen.meta.version:
+        change(tx, tx.cluster)

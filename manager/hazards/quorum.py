@@ -22,14 +22,14 @@ def nodes(view: View, proposal: Proposal) -> Iterator[Hazard]:
             yield hazard._replace(refusal="") if proposal.is_forced else hazard
     if proposal.removed_node is not None:
         for task in view.tasks_of_node(proposal.removed_node.id):
-            if reason := members.why_needed(view, task):
+            if reason := members.why_node_is_needed(view, task):
                 yield Hazard(HazardCode.QUORUM, reason)
 
 
 def refusals_of_update(view: View, node: Node) -> Iterator[Hazard]:
     """Yield the needed members that the node's new spec would stop. The leader refuses this for all clients."""
     for task, _ in reasons_to_leave(view, node):
-        if reason := members.why_needed(view, task):
+        if reason := members.why_node_is_needed(view, task):
             yield Hazard(HazardCode.QUORUM, reason, _FORCE, task.service_name)
 
 

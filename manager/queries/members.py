@@ -1,7 +1,7 @@
 """Counts the members of a service with a quorum, and decides whether one may be interrupted.
 
 A member is a slot with its task and its own volumes. pyswarm replicates nothing: it only keeps its own actions from
-taking a member that the quorum needs. Drains, updates, moves and backups all ask `why_needed`.
+taking a member that the quorum needs. Updates, moves and backups ask `why_needed`, and drains `why_node_is_needed`.
 """
 
 from collections.abc import Iterator
@@ -45,9 +45,23 @@ def why_needed(view: View, task: Task) -> str:
     An unhealthy member can be needed too: checks fail during a failover, also on the member that takes over.
     """
     task = main_task_of(view, task)
+    return _why_others_are_too_few(view, task) if _has_started(view, task) else ""
+
+
+def why_node_is_needed(view: View, task: Task) -> str:
+    """Return why the quorum forbids to take the task's node from it; empty if it does not.
+
+    A member that restarts counts too: its task may be replaced, but the successor needs the data on this node.
+    """
+    task = main_task_of(view, task)
+    is_member = _has_started(view, task) or _is_restarting(view, task)
+    return _why_others_are_too_few(view, task) if is_member else ""
+
+
+def _why_others_are_too_few(view: View, task: Task) -> str:
     service = view.service(task.service_id)
     quorum = quorum_of(service)
-    if service is None or not quorum or not _has_started(view, task):
+    if service is None or not quorum:
         return ""
     others = sum(other.id != task.id for other in available(view, service))
     if others >= quorum:
@@ -113,6 +127,14 @@ def backup_interrupts(volume: Volume) -> bool:
 
 def _has_started(view: View, task: Task) -> bool:
     return is_live(task) and task.status.state is TaskState.RUNNING and may_serve(view, task)
+
+
+def _is_restarting(view: View, task: Task) -> bool:
+    """Return whether the task does not run yet, and its slot has data on its node."""
+    service = view.service(task.service_id)
+    if service is None or not is_live(task) or task.status.state >= TaskState.RUNNING:
+        return False
+    return any(volume.has_data and volume.node_id == task.node_id for volume in volumes_of(view, service, task.slot))
 
 
 def _stays(view: View, service: Service, task: Task) -> bool:

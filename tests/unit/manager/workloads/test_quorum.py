@@ -157,6 +157,28 @@ def test_drain_of_a_needed_member_is_refused_unless_forced(cause: str):
     assert 2 not in cluster.untouched()
 
 
+@pytest.mark.parametrize("state", [TaskState.ASSIGNED, TaskState.STARTING])
+def test_drain_of_a_needed_member_is_refused_while_an_update_restarts_it(state: TaskState):
+    cluster = Members()
+    old = cluster.member(3)
+    cluster.force_update(cluster.db)
+    if state is TaskState.STARTING:
+        cluster.report(old.id, TaskState.SHUTDOWN)
+        cluster.report(cluster.member(3).id, state)
+    cluster.lose(1)
+    assert cluster.member(3).status.state is state
+    with pytest.raises(FailedPrecondition, match=NEEDED):
+        cluster.set_node(3, DRAINED)
+
+
+def test_restarting_member_is_drained_if_the_others_are_the_quorum():
+    cluster = Members()
+    cluster.force_update(cluster.db)
+    node_id = cluster.member(3).node_id
+    cluster.set_node(3, DRAINED)
+    assert cluster.node(node_id).spec.availability is Availability.DRAIN
+
+
 def constrained(constraint: str) -> ServiceSpec:
     return replace(database(), task=replace(database().task, placement=Placement(constraints=(constraint,))))
 

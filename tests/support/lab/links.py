@@ -1,5 +1,6 @@
-"""Gives the lab's hosts the links of servers in several places: delay, loss and NAT. The kernel needs no netem."""
+"""Gives the lab's hosts the links of servers in several places: delay, loss, a rate and NAT. This needs no netem."""
 
+import math
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -54,13 +55,13 @@ def put_behind_nat(host: Host) -> None:
 
 
 @contextmanager
-def far_away(name: str, milliseconds: float, loss: float = 0.0) -> Iterator[None]:
+def far_away(name: str, milliseconds: float, loss: float = 0.0, rate: float = math.inf) -> Iterator[None]:
     """Add to the host's round trip to all others, and lose the share `loss` of its packets in each direction.
 
-    The delays of two far hosts add up. A boot of the host ends the effect.
+    `rate` limits the bytes per second. The delays of two far hosts add up. A boot of the host ends the effect.
     """
     bridge, near_end, far_end = f"{name}-far", f"{name}-tap0", f"{name}-tap1"
-    arguments = (near_end, far_end, str(milliseconds / 2000), str(loss))
+    arguments = (near_end, far_end, str(milliseconds / 2000), str(loss), str(rate))
     # With the usual priority, a busy machine would add its own delays.
     command = ["ip", "netns", "exec", _SWITCH, "nice", "-n-15", sys.executable, slow_line.__file__, *arguments]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as line, ExitStack() as undo:

@@ -1,6 +1,7 @@
 """Passes frames between two TAP devices, late and with losses. It ends when its standard input closes.
 
-The arguments are the devices' names, the delay of each direction in seconds, and the share of lost frames.
+The arguments are the devices' names, the delay of each direction in seconds, the share of lost frames, and the bytes
+per second in each direction, or `inf`.
 """
 
 import asyncio
@@ -15,19 +16,25 @@ from contextlib import suppress
 _TUNSETIFF = 0x400454CA
 _IFF_TAP, _IFF_NO_PI = 0x0002, 0x1000
 _LARGEST_FRAME = 1 << 16
+_LONGEST_QUEUE = 0.2
+"""A frame that would wait for more seconds is dropped, as by a router."""
 
 
 class Direction:
-    def __init__(self, source: int, target: int, delay: float, loss: float) -> None:
+    def __init__(self, source: int, target: int, delay: float, loss: float, rate: float) -> None:
         self._source, self._target = source, target
         self._delay, self._loss = delay, loss
+        self._rate = rate
+        self._busy_until = 0.0
         self._frames: deque[bytes] = deque()
 
     def read(self) -> None:
         frame = os.read(self._source, _LARGEST_FRAME)
-        if random.random() >= self._loss:
+        loop = asyncio.get_running_loop()
+        if random.random() >= self._loss and self._busy_until <= loop.time() + _LONGEST_QUEUE:
             self._frames.append(frame)
-            asyncio.get_running_loop().call_later(self._delay, self._write_oldest)
+            self._busy_until = max(self._busy_until, loop.time()) + len(frame) / self._rate
+            loop.call_at(self._busy_until + self._delay, self._write_oldest)
 
     def _write_oldest(self) -> None:
         with suppress(OSError):  # the device is down
@@ -40,11 +47,11 @@ def open_tap(name: str) -> int:
     return descriptor
 
 
-async def main(one: str, other: str, delay: str, loss: str) -> None:
+async def main(one: str, other: str, delay: str, loss: str, rate: str) -> None:
     loop = asyncio.get_running_loop()
     taps = open_tap(one), open_tap(other)
     for source, target in (taps, taps[::-1]):
-        loop.add_reader(source, Direction(source, target, float(delay), float(loss)).read)
+        loop.add_reader(source, Direction(source, target, float(delay), float(loss), float(rate)).read)
     closed = asyncio.Event()
     loop.add_reader(sys.stdin, closed.set)
     print("ready", flush=True)

@@ -95,6 +95,11 @@ def format_size(size: int) -> str:
     return f"{value:.4g}{units[-1]}"
 
 
+def format_rate(bytes_per_second: float) -> str:
+    """Return a rate such as `1.5MiB/s`."""
+    return f"{format_size(round(bytes_per_second))}/s"
+
+
 def parse_cpus(text: str) -> int:
     """Return the nano-CPUs of a number of CPUs such as `0.5`.
 

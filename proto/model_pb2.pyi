@@ -5828,9 +5828,11 @@ class Image(_message.Message):
     PUSHED_AT_FIELD_NUMBER: _builtins.int
     HOLDERS_FIELD_NUMBER: _builtins.int
     KEY_FIELD_NUMBER: _builtins.int
+    FETCHED_AT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     pushed_at: _builtins.int
     key: _builtins.bytes
+    fetched_at: _builtins.int
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -5849,10 +5851,11 @@ class Image(_message.Message):
         pushed_at: _builtins.int = ...,
         holders: _abc.Iterable[Global___ImageHolder] | None = ...,
         key: _builtins.bytes = ...,
+        fetched_at: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["holders", b"holders", "id", b"id", "key", b"key", "meta", b"meta", "pushed_at", b"pushed_at", "spec", b"spec", "tags", b"tags"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["fetched_at", b"fetched_at", "holders", b"holders", "id", b"id", "key", b"key", "meta", b"meta", "pushed_at", b"pushed_at", "spec", b"spec", "tags", b"tags"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -6060,27 +6063,53 @@ class ImageStatus(_message.Message):
 Global___ImageStatus: _TypeAlias = ImageStatus  # noqa: Y015
 
 @_typing.final
+class ImageFetch(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    IMAGE_ID_FIELD_NUMBER: _builtins.int
+    STORED_FIELD_NUMBER: _builtins.int
+    image_id: _builtins.str
+    stored: _builtins.int
+    def __init__(
+        self,
+        *,
+        image_id: _builtins.str = ...,
+        stored: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["image_id", b"image_id", "stored", b"stored"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ImageFetch: _TypeAlias = ImageFetch  # noqa: Y015
+
+@_typing.final
 class NodeImages(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     IMAGES_FIELD_NUMBER: _builtins.int
     IN_ENGINE_FIELD_NUMBER: _builtins.int
     CLEAN_UP_FIELD_NUMBER: _builtins.int
+    SLOW_FETCHES_FIELD_NUMBER: _builtins.int
     clean_up: _builtins.int
     @_builtins.property
     def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___ImageStatus]: ...
     @_builtins.property
     def in_engine(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def slow_fetches(self) -> _containers.RepeatedCompositeFieldContainer[Global___ImageFetch]: ...
     def __init__(
         self,
         *,
         images: _abc.Iterable[Global___ImageStatus] | None = ...,
         in_engine: _abc.Iterable[_builtins.str] | None = ...,
         clean_up: _builtins.int = ...,
+        slow_fetches: _abc.Iterable[Global___ImageFetch] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["clean_up", b"clean_up", "images", b"images", "in_engine", b"in_engine"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["clean_up", b"clean_up", "images", b"images", "in_engine", b"in_engine", "slow_fetches", b"slow_fetches"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -26,7 +26,7 @@ from proto import access_pb2 as proto_dot_access__pb2
 from proto import usage_pb2 as proto_dot_usage__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13proto/streams.proto\x12\npyswarm.v1\x1a\x12proto/access.proto\x1a\x11proto/usage.proto\"<\n\x10StreamInvitation\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06ticket\x18\x02 \x01(\x0c\x12\x0c\n\x04\x61\x64\x64r\x18\x03 \x01(\t\"*\n\x0cStreamTicket\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06ticket\x18\x02 \x01(\x0c\"\xa6\x03\n\x0bStreamFrame\x12*\n\x06ticket\x18\x01 \x01(\x0b\x32\x18.pyswarm.v1.StreamTicketH\x00\x12,\n\x07request\x18\x02 \x01(\x0b\x32\x19.pyswarm.v1.StreamRequestH\x00\x12$\n\x03\x65nd\x18\x03 \x01(\x0b\x32\x15.pyswarm.v1.StreamEndH\x00\x12(\n\x05\x65rror\x18\x04 \x01(\x0b\x32\x17.pyswarm.v1.StreamErrorH\x00\x12\x0e\n\x04\x64\x61ta\x18\x05 \x01(\x0cH\x00\x12(\n\x05usage\x18\x06 \x01(\x0b\x32\x17.pyswarm.v1.UsageReportH\x00\x12.\n\x08response\x18\x07 \x01(\x0b\x32\x1a.pyswarm.v1.EngineResponseH\x00\x12(\n\x04size\x18\x08 \x01(\x0b\x32\x18.pyswarm.v1.TerminalSizeH\x00\x12$\n\x04\x65xit\x18\t \x01(\x0b\x32\x14.pyswarm.v1.ExecExitH\x00\x12+\n\x05\x66\x61\x63ts\x18\n \x01(\x0b\x32\x1a.pyswarm.v1.ContainerFactsH\x00\x42\x06\n\x04\x62ody\"\xd8\x03\n\rStreamRequest\x12-\n\x0b\x65ngine_call\x18\x01 \x01(\x0b\x32\x16.pyswarm.v1.EngineCallH\x00\x12\x35\n\x0fport_connection\x18\x02 \x01(\x0b\x32\x1a.pyswarm.v1.PortConnectionH\x00\x12)\n\x05usage\x18\x03 \x01(\x0b\x32\x18.pyswarm.v1.UsageRequestH\x00\x12)\n\x05\x66\x61\x63ts\x18\x04 \x01(\x0b\x32\x18.pyswarm.v1.FactsRequestH\x00\x12-\n\x0bswarm_leave\x18\x05 \x01(\x0b\x32\x16.pyswarm.v1.SwarmLeaveH\x00\x12>\n\x10swarm_containers\x18\x06 \x01(\x0b\x32\".pyswarm.v1.SwarmContainersRequestH\x00\x12)\n\x05\x61udit\x18\x07 \x01(\x0b\x32\x18.pyswarm.v1.AuditRequestH\x00\x12/\n\x0cusage_minute\x18\x08 \x01(\x0b\x32\x17.pyswarm.v1.UsageMinuteH\x00\x12\x38\n\rusage_history\x18\t \x01(\x0b\x32\x1f.pyswarm.v1.UsageHistoryRequestH\x00\x42\x06\n\x04kind\"\x0b\n\tStreamEnd\",\n\x0bStreamError\x12\x0c\n\x04\x63ode\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\"\xc4\x01\n\nEngineCall\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x0f\n\x07\x65xec_id\x18\x02 \x01(\t\x12\x0e\n\x06method\x18\x03 \x01(\t\x12\x0e\n\x06\x61\x63tion\x18\x04 \x01(\t\x12\r\n\x05query\x18\x05 \x01(\t\x12\x0f\n\x07version\x18\x06 \x01(\t\x12#\n\x07headers\x18\x07 \x03(\x0b\x32\x12.pyswarm.v1.Header\x12\x0c\n\x04\x62ody\x18\x08 \x01(\x0c\x12\x11\n\tmore_body\x18\t \x01(\x08\x12\x0e\n\x06is_raw\x18\n \x01(\x08\"%\n\x06Header\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t\"U\n\x0e\x45ngineResponse\x12\x0e\n\x06status\x18\x01 \x01(\r\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12#\n\x07headers\x18\x03 \x03(\x0b\x32\x12.pyswarm.v1.Header\"-\n\x0cTerminalSize\x12\x0e\n\x06height\x18\x01 \x01(\r\x12\r\n\x05width\x18\x02 \x01(\r\"\x1d\n\x08\x45xecExit\x12\x11\n\tinspected\x18\x01 \x01(\x0c\"/\n\x0ePortConnection\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x0c\n\x04port\x18\x02 \x01(\r\"\x1d\n\nSwarmLeave\x12\x0f\n\x07node_id\x18\x01 \x01(\t\"\x18\n\x16SwarmContainersRequest\"g\n\x0c\x41uditRequest\x12\r\n\x05since\x18\x01 \x01(\t\x12\r\n\x05until\x18\x02 \x01(\t\x12\x0c\n\x04user\x18\x03 \x01(\t\x12\r\n\x05stack\x18\x04 \x01(\t\x12\x0e\n\x06object\x18\x05 \x01(\t\x12\x0c\n\x04tail\x18\x06 \x01(\r\"\x1f\n\x0c\x46\x61\x63tsRequest\x12\x0f\n\x07task_id\x18\x01 \x01(\t\"\xe8\x01\n\x0e\x43ontainerFacts\x12\x13\n\x0blacks_image\x18\x01 \x01(\x08\x12\x12\n\nis_running\x18\x02 \x01(\x08\x12\x13\n\x0bhealth_test\x18\x03 \x03(\t\x12\x15\n\rfailed_checks\x18\x04 \x01(\r\x12,\n\nlast_check\x18\x05 \x01(\x0b\x32\x18.pyswarm.v1.HealthResult\x12\x10\n\x08run_time\x18\x06 \x01(\x03\x12\x13\n\x0bhas_sockets\x18\x07 \x01(\x08\x12,\n\x07sockets\x18\x08 \x03(\x0b\x32\x1b.pyswarm.v1.ListeningSocket\"1\n\x0cHealthResult\x12\x11\n\texit_code\x18\x01 \x01(\x05\x12\x0e\n\x06output\x18\x02 \x01(\t\"B\n\x0fListeningSocket\x12\x10\n\x08protocol\x18\x01 \x01(\x05\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x0c\n\x04port\x18\x03 \x01(\r2M\n\x07Streams\x12\x42\n\x04Open\x12\x17.pyswarm.v1.StreamFrame\x1a\x17.pyswarm.v1.StreamFrame\"\x04\xc8\xf3\x18\x02(\x01\x30\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13proto/streams.proto\x12\npyswarm.v1\x1a\x12proto/access.proto\x1a\x11proto/usage.proto\"<\n\x10StreamInvitation\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06ticket\x18\x02 \x01(\x0c\x12\x0c\n\x04\x61\x64\x64r\x18\x03 \x01(\t\"*\n\x0cStreamTicket\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06ticket\x18\x02 \x01(\x0c\"\xdb\x03\n\x0bStreamFrame\x12*\n\x06ticket\x18\x01 \x01(\x0b\x32\x18.pyswarm.v1.StreamTicketH\x00\x12,\n\x07request\x18\x02 \x01(\x0b\x32\x19.pyswarm.v1.StreamRequestH\x00\x12$\n\x03\x65nd\x18\x03 \x01(\x0b\x32\x15.pyswarm.v1.StreamEndH\x00\x12(\n\x05\x65rror\x18\x04 \x01(\x0b\x32\x17.pyswarm.v1.StreamErrorH\x00\x12\x0e\n\x04\x64\x61ta\x18\x05 \x01(\x0cH\x00\x12(\n\x05usage\x18\x06 \x01(\x0b\x32\x17.pyswarm.v1.UsageReportH\x00\x12.\n\x08response\x18\x07 \x01(\x0b\x32\x1a.pyswarm.v1.EngineResponseH\x00\x12(\n\x04size\x18\x08 \x01(\x0b\x32\x18.pyswarm.v1.TerminalSizeH\x00\x12$\n\x04\x65xit\x18\t \x01(\x0b\x32\x14.pyswarm.v1.ExecExitH\x00\x12+\n\x05\x66\x61\x63ts\x18\n \x01(\x0b\x32\x1a.pyswarm.v1.ContainerFactsH\x00\x12\x33\n\x0eimage_progress\x18\x0b \x01(\x0b\x32\x19.pyswarm.v1.ImageProgressH\x00\x42\x06\n\x04\x62ody\"\x94\x04\n\rStreamRequest\x12-\n\x0b\x65ngine_call\x18\x01 \x01(\x0b\x32\x16.pyswarm.v1.EngineCallH\x00\x12\x35\n\x0fport_connection\x18\x02 \x01(\x0b\x32\x1a.pyswarm.v1.PortConnectionH\x00\x12)\n\x05usage\x18\x03 \x01(\x0b\x32\x18.pyswarm.v1.UsageRequestH\x00\x12)\n\x05\x66\x61\x63ts\x18\x04 \x01(\x0b\x32\x18.pyswarm.v1.FactsRequestH\x00\x12-\n\x0bswarm_leave\x18\x05 \x01(\x0b\x32\x16.pyswarm.v1.SwarmLeaveH\x00\x12>\n\x10swarm_containers\x18\x06 \x01(\x0b\x32\".pyswarm.v1.SwarmContainersRequestH\x00\x12)\n\x05\x61udit\x18\x07 \x01(\x0b\x32\x18.pyswarm.v1.AuditRequestH\x00\x12/\n\x0cusage_minute\x18\x08 \x01(\x0b\x32\x17.pyswarm.v1.UsageMinuteH\x00\x12\x38\n\rusage_history\x18\t \x01(\x0b\x32\x1f.pyswarm.v1.UsageHistoryRequestH\x00\x12:\n\x0eimage_progress\x18\n \x01(\x0b\x32 .pyswarm.v1.ImageProgressRequestH\x00\x42\x06\n\x04kind\"\x0b\n\tStreamEnd\",\n\x0bStreamError\x12\x0c\n\x04\x63ode\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\"\xc4\x01\n\nEngineCall\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x0f\n\x07\x65xec_id\x18\x02 \x01(\t\x12\x0e\n\x06method\x18\x03 \x01(\t\x12\x0e\n\x06\x61\x63tion\x18\x04 \x01(\t\x12\r\n\x05query\x18\x05 \x01(\t\x12\x0f\n\x07version\x18\x06 \x01(\t\x12#\n\x07headers\x18\x07 \x03(\x0b\x32\x12.pyswarm.v1.Header\x12\x0c\n\x04\x62ody\x18\x08 \x01(\x0c\x12\x11\n\tmore_body\x18\t \x01(\x08\x12\x0e\n\x06is_raw\x18\n \x01(\x08\"%\n\x06Header\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t\"U\n\x0e\x45ngineResponse\x12\x0e\n\x06status\x18\x01 \x01(\r\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12#\n\x07headers\x18\x03 \x03(\x0b\x32\x12.pyswarm.v1.Header\"-\n\x0cTerminalSize\x12\x0e\n\x06height\x18\x01 \x01(\r\x12\r\n\x05width\x18\x02 \x01(\r\"\x1d\n\x08\x45xecExit\x12\x11\n\tinspected\x18\x01 \x01(\x0c\"/\n\x0ePortConnection\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x0c\n\x04port\x18\x02 \x01(\r\"\x1d\n\nSwarmLeave\x12\x0f\n\x07node_id\x18\x01 \x01(\t\"\x18\n\x16SwarmContainersRequest\"g\n\x0c\x41uditRequest\x12\r\n\x05since\x18\x01 \x01(\t\x12\r\n\x05until\x18\x02 \x01(\t\x12\x0c\n\x04user\x18\x03 \x01(\t\x12\r\n\x05stack\x18\x04 \x01(\t\x12\x0e\n\x06object\x18\x05 \x01(\t\x12\x0c\n\x04tail\x18\x06 \x01(\r\"\x1f\n\x0c\x46\x61\x63tsRequest\x12\x0f\n\x07task_id\x18\x01 \x01(\t\"\xe8\x01\n\x0e\x43ontainerFacts\x12\x13\n\x0blacks_image\x18\x01 \x01(\x08\x12\x12\n\nis_running\x18\x02 \x01(\x08\x12\x13\n\x0bhealth_test\x18\x03 \x03(\t\x12\x15\n\rfailed_checks\x18\x04 \x01(\r\x12,\n\nlast_check\x18\x05 \x01(\x0b\x32\x18.pyswarm.v1.HealthResult\x12\x10\n\x08run_time\x18\x06 \x01(\x03\x12\x13\n\x0bhas_sockets\x18\x07 \x01(\x08\x12,\n\x07sockets\x18\x08 \x03(\x0b\x32\x1b.pyswarm.v1.ListeningSocket\"1\n\x0cHealthResult\x12\x11\n\texit_code\x18\x01 \x01(\x05\x12\x0e\n\x06output\x18\x02 \x01(\t\"B\n\x0fListeningSocket\x12\x10\n\x08protocol\x18\x01 \x01(\x05\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x0c\n\x04port\x18\x03 \x01(\r\"(\n\x14ImageProgressRequest\x12\x10\n\x08image_id\x18\x01 \x01(\t\"-\n\rImageProgress\x12\x0e\n\x06stored\x18\x01 \x01(\x03\x12\x0c\n\x04rate\x18\x02 \x01(\x03\x32M\n\x07Streams\x12\x42\n\x04Open\x12\x17.pyswarm.v1.StreamFrame\x1a\x17.pyswarm.v1.StreamFrame\"\x04\xc8\xf3\x18\x02(\x01\x30\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -40,39 +40,43 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_STREAMTICKET']._serialized_start=136
   _globals['_STREAMTICKET']._serialized_end=178
   _globals['_STREAMFRAME']._serialized_start=181
-  _globals['_STREAMFRAME']._serialized_end=603
-  _globals['_STREAMREQUEST']._serialized_start=606
-  _globals['_STREAMREQUEST']._serialized_end=1078
-  _globals['_STREAMEND']._serialized_start=1080
-  _globals['_STREAMEND']._serialized_end=1091
-  _globals['_STREAMERROR']._serialized_start=1093
-  _globals['_STREAMERROR']._serialized_end=1137
-  _globals['_ENGINECALL']._serialized_start=1140
-  _globals['_ENGINECALL']._serialized_end=1336
-  _globals['_HEADER']._serialized_start=1338
-  _globals['_HEADER']._serialized_end=1375
-  _globals['_ENGINERESPONSE']._serialized_start=1377
-  _globals['_ENGINERESPONSE']._serialized_end=1462
-  _globals['_TERMINALSIZE']._serialized_start=1464
-  _globals['_TERMINALSIZE']._serialized_end=1509
-  _globals['_EXECEXIT']._serialized_start=1511
-  _globals['_EXECEXIT']._serialized_end=1540
-  _globals['_PORTCONNECTION']._serialized_start=1542
-  _globals['_PORTCONNECTION']._serialized_end=1589
-  _globals['_SWARMLEAVE']._serialized_start=1591
-  _globals['_SWARMLEAVE']._serialized_end=1620
-  _globals['_SWARMCONTAINERSREQUEST']._serialized_start=1622
-  _globals['_SWARMCONTAINERSREQUEST']._serialized_end=1646
-  _globals['_AUDITREQUEST']._serialized_start=1648
-  _globals['_AUDITREQUEST']._serialized_end=1751
-  _globals['_FACTSREQUEST']._serialized_start=1753
-  _globals['_FACTSREQUEST']._serialized_end=1784
-  _globals['_CONTAINERFACTS']._serialized_start=1787
-  _globals['_CONTAINERFACTS']._serialized_end=2019
-  _globals['_HEALTHRESULT']._serialized_start=2021
-  _globals['_HEALTHRESULT']._serialized_end=2070
-  _globals['_LISTENINGSOCKET']._serialized_start=2072
-  _globals['_LISTENINGSOCKET']._serialized_end=2138
-  _globals['_STREAMS']._serialized_start=2140
-  _globals['_STREAMS']._serialized_end=2217
+  _globals['_STREAMFRAME']._serialized_end=656
+  _globals['_STREAMREQUEST']._serialized_start=659
+  _globals['_STREAMREQUEST']._serialized_end=1191
+  _globals['_STREAMEND']._serialized_start=1193
+  _globals['_STREAMEND']._serialized_end=1204
+  _globals['_STREAMERROR']._serialized_start=1206
+  _globals['_STREAMERROR']._serialized_end=1250
+  _globals['_ENGINECALL']._serialized_start=1253
+  _globals['_ENGINECALL']._serialized_end=1449
+  _globals['_HEADER']._serialized_start=1451
+  _globals['_HEADER']._serialized_end=1488
+  _globals['_ENGINERESPONSE']._serialized_start=1490
+  _globals['_ENGINERESPONSE']._serialized_end=1575
+  _globals['_TERMINALSIZE']._serialized_start=1577
+  _globals['_TERMINALSIZE']._serialized_end=1622
+  _globals['_EXECEXIT']._serialized_start=1624
+  _globals['_EXECEXIT']._serialized_end=1653
+  _globals['_PORTCONNECTION']._serialized_start=1655
+  _globals['_PORTCONNECTION']._serialized_end=1702
+  _globals['_SWARMLEAVE']._serialized_start=1704
+  _globals['_SWARMLEAVE']._serialized_end=1733
+  _globals['_SWARMCONTAINERSREQUEST']._serialized_start=1735
+  _globals['_SWARMCONTAINERSREQUEST']._serialized_end=1759
+  _globals['_AUDITREQUEST']._serialized_start=1761
+  _globals['_AUDITREQUEST']._serialized_end=1864
+  _globals['_FACTSREQUEST']._serialized_start=1866
+  _globals['_FACTSREQUEST']._serialized_end=1897
+  _globals['_CONTAINERFACTS']._serialized_start=1900
+  _globals['_CONTAINERFACTS']._serialized_end=2132
+  _globals['_HEALTHRESULT']._serialized_start=2134
+  _globals['_HEALTHRESULT']._serialized_end=2183
+  _globals['_LISTENINGSOCKET']._serialized_start=2185
+  _globals['_LISTENINGSOCKET']._serialized_end=2251
+  _globals['_IMAGEPROGRESSREQUEST']._serialized_start=2253
+  _globals['_IMAGEPROGRESSREQUEST']._serialized_end=2293
+  _globals['_IMAGEPROGRESS']._serialized_start=2295
+  _globals['_IMAGEPROGRESS']._serialized_end=2340
+  _globals['_STREAMS']._serialized_start=2342
+  _globals['_STREAMS']._serialized_end=2419
 # @@protoc_insertion_point(module_scope)

@@ -86,6 +86,7 @@ class StreamFrame(_message.Message):
     SIZE_FIELD_NUMBER: _builtins.int
     EXIT_FIELD_NUMBER: _builtins.int
     FACTS_FIELD_NUMBER: _builtins.int
+    IMAGE_PROGRESS_FIELD_NUMBER: _builtins.int
     data: _builtins.bytes
     """at most 64 KiB"""
     @_builtins.property
@@ -110,6 +111,8 @@ class StreamFrame(_message.Message):
     def exit(self) -> Global___ExecExit: ...
     @_builtins.property
     def facts(self) -> Global___ContainerFacts: ...
+    @_builtins.property
+    def image_progress(self) -> Global___ImageProgress: ...
     def __init__(
         self,
         *,
@@ -123,12 +126,13 @@ class StreamFrame(_message.Message):
         size: Global___TerminalSize | None = ...,
         exit: Global___ExecExit | None = ...,
         facts: Global___ContainerFacts | None = ...,
+        image_progress: Global___ImageProgress | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "data", b"data", "end", b"end", "error", b"error", "exit", b"exit", "facts", b"facts", "request", b"request", "response", b"response", "size", b"size", "ticket", b"ticket", "usage", b"usage"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "data", b"data", "end", b"end", "error", b"error", "exit", b"exit", "facts", b"facts", "image_progress", b"image_progress", "request", b"request", "response", b"response", "size", b"size", "ticket", b"ticket", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "data", b"data", "end", b"end", "error", b"error", "exit", b"exit", "facts", b"facts", "request", b"request", "response", b"response", "size", b"size", "ticket", b"ticket", "usage", b"usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "data", b"data", "end", b"end", "error", b"error", "exit", b"exit", "facts", b"facts", "image_progress", b"image_progress", "request", b"request", "response", b"response", "size", b"size", "ticket", b"ticket", "usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["ticket", "request", "end", "error", "data", "usage", "response", "size", "exit", "facts"]  # noqa: Y015
+    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["ticket", "request", "end", "error", "data", "usage", "response", "size", "exit", "facts", "image_progress"]  # noqa: Y015
     _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_body) -> _WhichOneofReturnType_body | None: ...
 
@@ -147,6 +151,7 @@ class StreamRequest(_message.Message):
     AUDIT_FIELD_NUMBER: _builtins.int
     USAGE_MINUTE_FIELD_NUMBER: _builtins.int
     USAGE_HISTORY_FIELD_NUMBER: _builtins.int
+    IMAGE_PROGRESS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def engine_call(self) -> Global___EngineCall: ...
     @_builtins.property
@@ -179,6 +184,10 @@ class StreamRequest(_message.Message):
     def usage_history(self) -> _usage_pb2.UsageHistoryRequest:
         """answered with a UsageHistory in `data` frames"""
 
+    @_builtins.property
+    def image_progress(self) -> Global___ImageProgressRequest:
+        """answered with one `image_progress` frame"""
+
     def __init__(
         self,
         *,
@@ -191,12 +200,13 @@ class StreamRequest(_message.Message):
         audit: Global___AuditRequest | None = ...,
         usage_minute: _usage_pb2.UsageMinute | None = ...,
         usage_history: _usage_pb2.UsageHistoryRequest | None = ...,
+        image_progress: Global___ImageProgressRequest | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["audit", b"audit", "engine_call", b"engine_call", "facts", b"facts", "kind", b"kind", "port_connection", b"port_connection", "swarm_containers", b"swarm_containers", "swarm_leave", b"swarm_leave", "usage", b"usage", "usage_history", b"usage_history", "usage_minute", b"usage_minute"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["audit", b"audit", "engine_call", b"engine_call", "facts", b"facts", "image_progress", b"image_progress", "kind", b"kind", "port_connection", b"port_connection", "swarm_containers", b"swarm_containers", "swarm_leave", b"swarm_leave", "usage", b"usage", "usage_history", b"usage_history", "usage_minute", b"usage_minute"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["audit", b"audit", "engine_call", b"engine_call", "facts", b"facts", "kind", b"kind", "port_connection", b"port_connection", "swarm_containers", b"swarm_containers", "swarm_leave", b"swarm_leave", "usage", b"usage", "usage_history", b"usage_history", "usage_minute", b"usage_minute"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["audit", b"audit", "engine_call", b"engine_call", "facts", b"facts", "image_progress", b"image_progress", "kind", b"kind", "port_connection", b"port_connection", "swarm_containers", b"swarm_containers", "swarm_leave", b"swarm_leave", "usage", b"usage", "usage_history", b"usage_history", "usage_minute", b"usage_minute"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["engine_call", "port_connection", "usage", "facts", "swarm_leave", "swarm_containers", "audit", "usage_minute", "usage_history"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["engine_call", "port_connection", "usage", "facts", "swarm_leave", "swarm_containers", "audit", "usage_minute", "usage_history", "image_progress"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -602,3 +612,48 @@ class ListeningSocket(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ListeningSocket: _TypeAlias = ListeningSocket  # noqa: Y015
+
+@_typing.final
+class ImageProgressRequest(_message.Message):
+    """How far the node has come with the blobs of one of the cluster's images."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    IMAGE_ID_FIELD_NUMBER: _builtins.int
+    image_id: _builtins.str
+    def __init__(
+        self,
+        *,
+        image_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["image_id", b"image_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ImageProgressRequest: _TypeAlias = ImageProgressRequest  # noqa: Y015
+
+@_typing.final
+class ImageProgress(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STORED_FIELD_NUMBER: _builtins.int
+    RATE_FIELD_NUMBER: _builtins.int
+    stored: _builtins.int
+    """the bytes in the node's blob store, including those of unfinished blobs"""
+    rate: _builtins.int
+    """bytes per second; 0 if no blob arrives"""
+    def __init__(
+        self,
+        *,
+        stored: _builtins.int = ...,
+        rate: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["rate", b"rate", "stored", b"stored"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ImageProgress: _TypeAlias = ImageProgress  # noqa: Y015

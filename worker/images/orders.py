@@ -42,8 +42,11 @@ class Orders:
         """Return the current order for the same image, which may name other sources; `order` if there is none."""
         return self._by_id.get(order.image_id, order)
 
+    def get(self, image_id: str) -> ImageOrder | None:
+        return self._by_id.get(image_id)
+
     def held(self, image_id: str) -> ImageOrder | None:
-        order = self._by_id.get(image_id)
+        order = self.get(image_id)
         return order if order is not None and order.held_since else None
 
     async def until(self, find: Callable[[], T | None]) -> T:

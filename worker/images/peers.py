@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from functools import lru_cache
+from typing import BinaryIO
 
 from core.docker.images import ticket_for
 from core.errors import InvalidArgument, NotFound, PermissionDenied, PyswarmError, ResourceExhausted, Unavailable
@@ -24,6 +25,7 @@ from identity.credentials import Credentials
 from identity.tls import tls_context, verified_peer
 from worker.bulk.messages import Message, failure, failure_reason, pack, unpack
 from worker.bulk.port import CONNECT_LIMIT, SILENCE_LIMIT, BulkPort, Peer
+from worker.images.arrivals import Arrival, Arrivals
 from worker.images.store import CHUNK, BlobStore
 
 MAX_TRANSFERS = 64
@@ -33,6 +35,8 @@ MAX_HANDSHAKES = 256
 _TOPIC = "images"
 """Replaces the ticket in the preamble. The real ticket is in the request, because it depends on the certificate."""
 _LONGEST_LINE = 4096
+_PART = 32 * 1024
+"""The bytes of one read or write. A TLS socket's timeout applies to a whole write, and progress grows per read."""
 
 log = logger("worker.images")
 _context = lru_cache(maxsize=2)(tls_context)
@@ -52,6 +56,7 @@ class Peers:
         self._port = port
         self._store = store
         self._held = held
+        self.arrivals = Arrivals(store)
         self._threads = ThreadPoolExecutor(2 * MAX_TRANSFERS, "blobs", _lower_priority)
         self._handshakes: Counter[str] = Counter()
         self._transfers = 0
@@ -64,7 +69,8 @@ class Peers:
             try:
                 if await self._handshake(sock) != source.node_id:
                     raise PermissionDenied("it has the certificate of another node")
-                await self._in_thread(sock, lambda: self._download(sock, request, blob))
+                with self.arrivals.of(blob) as arrival:
+                    await self._in_thread(sock, lambda: self._download(sock, request, blob, arrival))
             except (Busy, ResourceExhausted):
                 raise
             except PyswarmError as error:
@@ -111,7 +117,7 @@ class Peers:
         finally:
             self._transfers -= 1
 
-    def _download(self, sock: ssl.SSLSocket, request: Message, blob: Blob) -> None:
+    def _download(self, sock: ssl.SSLSocket, request: Message, blob: Blob, arrival: Arrival) -> None:
         sock.sendall(pack(request))
         with sock.makefile("rb") as stream:
             if not (line := stream.readline(_LONGEST_LINE)):
@@ -121,10 +127,7 @@ class Peers:
             with self._store.writer(blob.digest, blob.size) as writer:
                 writer.check_space(blob.size)
                 for start in range(0, blob.size, CHUNK):
-                    size = min(CHUNK, blob.size - start)
-                    if len(data := stream.read(size)) < size:
-                        raise ConnectionResetError
-                    writer.write(data)
+                    writer.write(_read_counted(stream, min(CHUNK, blob.size - start), arrival))
                 writer.commit()
 
     def _upload(self, sock: ssl.SSLSocket, node_id: str) -> None:
@@ -135,7 +138,8 @@ class Peers:
             raise
         sock.sendall(pack({}))
         for chunk in self._store.chunks(digest):
-            sock.sendall(chunk)
+            for start in range(0, len(chunk), _PART):
+                sock.sendall(chunk[start : start + _PART])
 
     def _permitted_digest(self, request: Message, node_id: str) -> str:
         order, digest = self._held(str(request.get("image"))), str(request.get("digest"))
@@ -205,6 +209,19 @@ def _clearing_tls_errors() -> Iterator[None]:
         with suppress(ssl.SSLError):  # Python has no call for this, but empties the queue for each SSLError
             ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).set_ciphers("none")
         raise
+
+
+def _read_counted(stream: BinaryIO, size: int, arrival: Arrival) -> bytes:
+    """Return exactly `size` bytes. Raises ConnectionResetError if the stream ends before."""
+    parts = []
+    while size:
+        part = stream.read(min(size, _PART))
+        if not part:
+            raise ConnectionResetError
+        parts.append(part)
+        arrival.received += len(part)
+        size -= len(part)
+    return b"".join(parts)
 
 
 def _read_request(sock: ssl.SSLSocket) -> Message:

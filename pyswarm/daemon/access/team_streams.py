@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 from typing import NoReturn
 
 from core.errors import NotFound, PermissionDenied
-from core.model import Task
+from core.model import Image, Task
 from core.settings.teams import Access
 from core.transport.streams import Stream
 from manager.control.admin_calls import AdminsOnly
@@ -22,7 +22,7 @@ FrameFilter = Callable[[StreamFrame], StreamFrame]
 
 
 class TeamStreams:
-    """Implements `NodeStreams` for the user's own tasks."""
+    """Implements `NodeStreams` for the user's own tasks and images."""
 
     def __init__(self, node: NodeApi, control: TeamControl) -> None:
         self._node = node
@@ -48,6 +48,9 @@ class TeamStreams:
                 task = self._task(request.facts.task_id)
                 if self._control.visible.role_for(task) < Access.DEPLOYER:
                     return _hide_health_command
+            case "image_progress":
+                if self._control.visible.view.get(Image, request.image_progress.image_id) is None:
+                    raise AdminsOnly
             case "usage":
                 return self._own_usage
             case "usage_history":

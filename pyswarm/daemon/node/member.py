@@ -191,6 +191,7 @@ class Member:
             "audit": partial(serve_audit, self._state.audit),
             "engine_call": calls.serve,
             "facts": partial(serve_facts, engine, lambda: self._agent.tasks),
+            "image_progress": self.images.serve_progress,
             "port_connection": self._connect_port,
             "swarm_containers": partial(serve_swarm_containers, engine),
             "swarm_leave": partial(serve_swarm_leave, engine),

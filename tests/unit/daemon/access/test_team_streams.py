@@ -14,7 +14,7 @@ USAGE = StreamRequest(usage={})
 
 
 def streams_with(*frames: StreamFrame) -> TeamStreams:
-    """Return the streams of a user who sees the service `own`. The connection is lost after `frames`."""
+    """Return the streams of a user who sees the service and the image `own`. They break after `frames`."""
     remaining = iter(frames)
 
     async def read() -> StreamFrame | None:
@@ -22,7 +22,7 @@ def streams_with(*frames: StreamFrame) -> TeamStreams:
 
     stream = Stream(SimpleNamespace(read=read))
     streams = SimpleNamespace(open=lambda node_id, request: nullcontext(stream))
-    view = SimpleNamespace(service={"own": object()}.get)
+    view = SimpleNamespace(service={"own": object()}.get, get=lambda kind, key: {"own": object()}.get(key))
     return TeamStreams(SimpleNamespace(streams=lambda: streams), SimpleNamespace(visible=SimpleNamespace(view=view)))
 
 
@@ -49,13 +49,22 @@ async def test_filtered_stream_is_read_only() -> None:
             await stream.send_data(b"input")
 
 
-async def test_history_of_an_own_service_passes() -> None:
+@pytest.mark.parametrize("kind", [{"usage_history": {"id": "own"}}, {"image_progress": {"image_id": "own"}}])
+async def test_stream_about_an_own_object_passes(kind: dict) -> None:
     frame = StreamFrame(data=b"points")
-    async with streams_with(frame).open("n1", StreamRequest(usage_history={"id": "own"})) as stream:
+    async with streams_with(frame).open("n1", StreamRequest(**kind)) as stream:
         assert await stream.receive() == frame
 
 
-@pytest.mark.parametrize("kind", [{"audit": {}}, {"usage_minute": {}}, {"usage_history": {"id": "foreign"}}])
+@pytest.mark.parametrize(
+    "kind",
+    [
+        {"audit": {}},
+        {"usage_minute": {}},
+        {"usage_history": {"id": "foreign"}},
+        {"image_progress": {"image_id": "foreign"}},
+    ],
+)
 async def test_other_streams_are_refused(kind: dict) -> None:
     with pytest.raises(PermissionDenied):
         async with streams_with().open("n1", StreamRequest(**kind)):

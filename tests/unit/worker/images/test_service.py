@@ -3,8 +3,9 @@
 import asyncio
 import os
 import random
+import threading
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from itertools import repeat
@@ -13,6 +14,7 @@ import pytest
 import uvloop
 
 from core.errors import NotFound, ResourceExhausted, Unavailable
+from core.model import ImageFetch
 from tests.support.data.certificates import Issuer
 from tests.support.waiting import eventually
 from tests.unit.worker.images.image_nodes import ImageNodes, StoredImage, blob_of, image_nodes
@@ -169,3 +171,49 @@ async def test_image_without_an_order_waits_only_while_no_manager_is_connected(n
     node.is_connected = False
     with pytest.raises(TemporaryError, match="waiting for a manager"):
         await node.service.pull(WEB.reference, "")
+
+
+@pytest.mark.slow
+async def test_holder_keeps_sending_to_a_node_that_reads_slowly(nodes: ImageNodes, monkeypatch) -> None:
+    """The node needs longer than the silence limit for one chunk."""
+    image = StoredImage("large", random.randbytes(6 * CHUNK))
+    source, target = await nodes.add(2, relay=True), await nodes.add(3)
+    await source.hold(image)
+    read = peers._read_counted
+
+    def read_slowly(stream, size: int, arrival) -> bytes:
+        parts = []
+        for _ in range(size // peers._PART):
+            time.sleep(0.1 if arrival.received < CHUNK else 0)
+            parts.append(read(stream, peers._PART, arrival))
+        return b"".join(parts)
+
+    monkeypatch.setattr(peers, "_read_counted", read_slowly)
+    monkeypatch.setattr(peers, "SILENCE_LIMIT", 2.0)
+    await target.service.fetch(image.order(3, 2))
+    assert target.store.has(image.blobs[0].digest)
+
+
+@pytest.mark.slow
+async def test_node_tells_the_bytes_of_an_unfinished_blob_and_gives_up_a_silent_source(nodes, monkeypatch) -> None:
+    source, target = await nodes.add(2, relay=True), await nodes.add(3)
+    image, ended = StoredImage("large", LAYER), threading.Event()
+    await source.hold(image)
+
+    def stopping_chunks(digest: str) -> Iterator[bytes]:
+        yield LAYER[:65536]
+        ended.wait()
+
+    monkeypatch.setattr(source.store, "chunks", stopping_chunks)
+    monkeypatch.setattr(peers, "SILENCE_LIMIT", 2.0)
+    monkeypatch.setattr(service, "SLOW_FETCH", 0)
+    monkeypatch.setattr(service, "CHECK_INTERVAL", 0.01)
+    target.offer(image.order(3, 2))
+    fetch = asyncio.create_task(target.service.fetch(image.order(3, 2)))
+    try:
+        reported = (ImageFetch(image.name, 65536),)
+        await eventually("the node reports", lambda: any(item.slow_fetches == reported for item in target.reports))
+        with pytest.raises(Unavailable, match="cannot fetch blob"):
+            await fetch
+    finally:
+        ended.set()

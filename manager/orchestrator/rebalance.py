@@ -19,6 +19,7 @@ from manager.orchestrator.update_status import is_unfinished
 from manager.queries.bindings import group_bindings
 from manager.queries.conditions import group_serves
 from manager.queries.data import unbound_data
+from manager.queries.images import last_fetch
 from manager.queries.nodes import hostname_of, node_changed
 from manager.queries.pressure import is_last_choice
 from manager.queries.sidecars import main_task_of, members_of, tasks_beside
@@ -134,7 +135,8 @@ class Rebalancer:
             self._excluded.setdefault(service_id, set()).update(last_choices)
         while run.touched:
             run.update_slot(tx, service, run.touched.pop())
-        error = _abort_reason(service, now)
+        fetched_at = last_fetch(tx, service.spec.task)
+        error = _abort_reason(service, fetched_at, now)
         moved = self._finish_moves(tx, service, run, cancels=bool(error))
         rebalance = replace(service.rebalance, moved=service.rebalance.moved + moved)
         if moved:
@@ -151,7 +153,7 @@ class Rebalancer:
         if rebalance.completed_at:
             self._forget(service_id)
         else:
-            self._timers.set(service_id, rebalance.progress_at + PROGRESS_LIMIT)
+            self._timers.set(service_id, max(rebalance.progress_at, fetched_at) + PROGRESS_LIMIT)
 
     def _finish_moves(self, tx: Transaction, service: Service, run: _Run, cancels: bool) -> int:
         """Finish or cancel moves, and return the number of finished moves. `cancels` applies to all moves."""
@@ -193,11 +195,11 @@ def _is_active(service: Service) -> bool:
     return service.rebalance is not None and not service.rebalance.completed_at
 
 
-def _abort_reason(service: Service, now: int) -> str:
+def _abort_reason(service: Service, fetched_at: int, now: int) -> str:
     assert service.rebalance is not None
     if is_unfinished(service):
         return "an update of the service has started and places all tasks again"
-    if now >= service.rebalance.progress_at + PROGRESS_LIMIT:
+    if now >= max(service.rebalance.progress_at, fetched_at) + PROGRESS_LIMIT:
         limit = format_duration(PROGRESS_LIMIT)
         return f"no task could be moved for {limit}: see `pyswarm service explain {service.spec.name}`"
     return ""

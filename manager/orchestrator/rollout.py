@@ -48,6 +48,7 @@ from manager.queries.tasks import (
     suits_group,
     was_placed,
 )
+from manager.queries.transfers import last_wait_for_data
 from manager.queries.update_order import goes_on_without
 from manager.queries.waits import is_awaited_to_complete, may_still_run
 from manager.scheduler.verdicts import could_replace
@@ -427,10 +428,14 @@ def _is_retried(check: SlotCheck) -> bool:
 
 
 def _unplaceable_since(check: SlotCheck, task: Task, ended: Iterable[Task]) -> int:
-    """Return the latest of these times (ns): the update's start, the task's creation, the ends of earlier tasks."""
+    """Return the latest of these times (ns): the update's start, the task's creation, the ends of earlier tasks.
+
+    A move or restore of the task's volumes counts too.
+    """
     status = check.service.update_status
     times = [other.meta.updated_at for other in ended]
     times.append(task.meta.created_at or check.now)
+    times.append(last_wait_for_data(check.tx, check.service, task, check.now))
     times.append(status.started_at if status else check.now)
     return max(times)
 

@@ -32,6 +32,7 @@ from manager.queries.mounts import Mounted, mounted_by
 from manager.queries.nodes import is_lost
 from manager.queries.releases import count_of, unpacked
 from manager.queries.tasks import is_live
+from manager.queries.transfers import last_transfer
 from manager.state.store import Transaction, View
 from manager.state.store.level import level_of
 from manager.storage.volumes import commands, partners, runs, transfers
@@ -144,9 +145,14 @@ def _apply_new_plan(tx: Transaction, volume: Volume, labels: Mapping[str, str], 
         tx.update(runs.with_plan(planned, now))
 
 
-def is_backing_up(view: View, release: Release) -> bool:
-    volumes = (view.named(Volume, backup.volume) for backup in release.backups if backup.is_requested)
-    return any(volume is not None and volume.backup.run_id for volume in volumes)
+def last_backup_progress(view: View, release: Release, now: int) -> int:
+    """Return when (ns) the release's backups, or the transfers for which they wait, last made progress; 0 if never."""
+    times = [0]
+    for backup in release.backups:
+        if (volume := view.named(Volume, backup.volume)) is not None:
+            is_running = backup.is_requested and volume.backup.run_id
+            times.append(now if is_running else last_transfer(volume, now))
+    return max(times)
 
 
 def _is_briefly_unavailable(view: View, name: str) -> bool:

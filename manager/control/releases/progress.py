@@ -9,7 +9,7 @@ from core.model.traffic import RoutingStatus
 from core.settings.releases import Cause, Progress, Revert, State
 from core.settings.service import settings_of
 from core.units import format_duration
-from manager.control.releases.backups import is_backing_up
+from manager.control.releases.backups import last_backup_progress
 from manager.control.releases.one_shots import busy_one_shots
 from manager.control.releases.service_progress import ServiceJudge, Verdict
 from manager.control.services import port_holders
@@ -161,7 +161,7 @@ class Judge:
         if release.state != State.RUNNING:
             return Verdict(Progress.UNTOUCHED)
         if volumes := pending_backups(release):
-            active_until = self._now if is_backing_up(self._view, release) else 0
+            active_until = last_backup_progress(self._view, release, self._now)
             return Verdict(Progress.WAITING, [f"the backup of {name}" for name in volumes], active_until=active_until)
         if spec is not None:
             return Verdict(Progress.WAITING, self._awaited_by(member, spec))

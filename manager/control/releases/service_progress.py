@@ -14,6 +14,7 @@ from core.model import (
     Service,
     ServiceSpec,
     Task,
+    TaskState,
     UpdateOrder,
     UpdateStatus,
 )
@@ -37,10 +38,12 @@ from manager.orchestrator.update_status import config_of
 from manager.queries import members
 from manager.queries.clients import is_switched, is_switching, listens, pool_move_of, tasks_with_pools
 from manager.queries.conditions import serving_tasks
+from manager.queries.images import last_fetch
 from manager.queries.releases import count_of, has_same_settings, is_first, unpacked
 from manager.queries.sidecars import is_sidecar
 from manager.queries.stopped import is_stopped
 from manager.queries.tasks import host_of, is_dead, is_dirty, is_wanted, label_of, newest, replicas_of
+from manager.queries.transfers import last_wait_for_data
 from manager.queries.waits import lost_migration, unknown_end
 from manager.state.store import PENDING, View
 from manager.trials.switch import watch_end
@@ -126,7 +129,7 @@ class ServiceJudge:
         is_migrating = self._member.is_one_shot and is_busy(self._view, self._service)
         if is_migrating or self._status.phase is Phase.CANARY:
             last_progress = self._now
-        last_progress = max(last_progress, self._end_of_move())
+        last_progress = max(last_progress, self._end_of_move(), self._last_arrival())
         waits_end = end_of_allowed_waits(self._view, self._release, self._service, last_progress)
         is_replaced = bool(self._new_tasks) and not self._member.is_one_shot
         return Verdict(
@@ -138,6 +141,15 @@ class ServiceJudge:
             has_switched=is_switched(self._service) if is_switching(self._service) else None,
             pools=self._pools(),
         )
+
+    def _last_arrival(self) -> int:
+        """Return when (ns) bytes last arrived of the service's images, or of the volumes of its tasks that wait."""
+        view, service = self._view, self._service
+        times = [last_fetch(view, service.spec.task)]
+        if service.spec.task.container.mounts:
+            waiting = (slot.task for slot in self._status.slots if slot.task.status.state < TaskState.RUNNING)
+            times += (last_wait_for_data(view, service, task, self._now) for task in waiting)
+        return max(times)
 
     def _pools(self) -> Pools | None:
         if not is_switched(self._service):

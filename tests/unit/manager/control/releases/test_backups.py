@@ -255,3 +255,28 @@ def test_restored_volumes_without_a_service_are_partners_by_the_new_specs():
     stack.end_backup("lost")
     stack.end_backup("log")
     assert (stack.version(), len(restore_commands(release_of(stack, 2)))) == (2, 1)
+
+
+def test_release_waits_for_a_long_move_of_the_volume_that_it_backs_up():
+    stack = Stack()
+    stack.command(VolumeAction.MOVE)
+    stack.send(2)
+    stack.wait(900)
+    stack.finish_move()
+    stack.wait(1)
+    stack.end_backup()
+    assert stack.version() == 2
+
+
+def test_release_waits_for_a_long_restore_that_its_task_needs():
+    stack = Stack(mount())
+    stack.command(VolumeAction.RESTORE, "lost", target="offsite")
+    submit(stack, request_for(replace(using(mount("lost")), labels={STACK: "shop"})))
+    stack.wait(1)
+    stack.follow()
+    stack.wait(900)
+    assert release_of(stack, 2).state == State.RUNNING
+    stack.respond(VolumeJobKind.RESTORE)
+    stack.follow()
+    stack.wait(30)
+    assert release_of(stack, 2).state == State.SUCCEEDED

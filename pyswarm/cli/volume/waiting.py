@@ -11,6 +11,7 @@ from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.volume.calls import TARGETS, find_volume, send
 from pyswarm.cli.volume.progress import DrainProgress
+from pyswarm.cli.volume.rates import Rates
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.errors import ApiError
 from pyswarm.client.progress.report import Line, Report
@@ -71,10 +72,11 @@ def wait_for_reports(poll: Callable[[], Report]) -> None:
     as if the data were copied.
     """
     show = Console().start_progress()
+    rates = Rates()
     try:
         while True:
             report = across_restarts(poll, _CONTINUES, Console().warn)
-            show(report.lines)
+            show(rates.added(report.lines, time.monotonic()))
             if report.error:
                 raise click.ClickException(report.error)
             if report.done:

@@ -29,7 +29,7 @@ PURE_MODULES = {
     "manager/diagnosis": "*",
     "manager/dispatcher": "assignments inbox info nodes reports silences",
     "manager/hazards": "*",
-    "manager/images": "cache catalog findings holders keeper manifests node_orders orders usage",
+    "manager/images": "cache catalog findings holders keeper manifests node_orders orders push_watch usage",
     "manager/networks": "ambiguous_names attachments change_log encryption_problems fixed_addresses ingress_state"
     " key_rotation network_entries network_log network_state overlaps port_errors proxied_ports",
     "manager/notifications": "*",
@@ -56,7 +56,7 @@ PURE_MODULES = {
     "manager/teams": "*",
     "manager/workloads": "cron cron_findings cron_runs job_checks jobs one_offs sidecars",
     "manager/workloads/autoscaler": "checks controller decision findings readings",
-    "pyswarm/cli/volume": "progress",
+    "pyswarm/cli/volume": "progress rates",
     "pyswarm/client": "log_lines stopping workloads",
     "pyswarm/client/compose": "builds document dotenv families fixed_addresses interpolation merge mounts names"
     " networks normal output readings section services shell_words start_order templates"

@@ -8,7 +8,7 @@ from click.shell_completion import CompletionItem
 from core.docker.images import CLUSTER_REGISTRY, KEPT_BUILDS
 from core.errors import PyswarmError
 from core.units import format_size
-from pyswarm.cli.image.show import image_path, images_argument
+from pyswarm.cli.image.show import images_argument
 from pyswarm.cli.output.printing import confirm, print_once, print_text
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import Completions, command, for_each
@@ -17,7 +17,7 @@ from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import fail_if
 from pyswarm.client.images.builders import BUILDS
 from pyswarm.client.images.local import name_in_cluster, push_image
-from pyswarm.client.images.upload import IMAGES, report_deletions
+from pyswarm.client.images.upload import IMAGES, image_path, report_deletions
 from pyswarm.common import api
 from pyswarm.common.builds.docker import Docker
 

@@ -2,7 +2,6 @@
 
 import time
 from collections.abc import Iterator
-from urllib.parse import quote
 
 import click
 
@@ -20,11 +19,12 @@ from pyswarm.cli.parsing.options import (
     no_trunc_option,
     pretty_option,
 )
-from pyswarm.client.connection import ApiPath, Client, path_to
-from pyswarm.client.formatting import ago, ellipsis, local_time, natural_sort_key, short_digest
-from pyswarm.client.images.upload import IMAGES
+from pyswarm.client.connection import Client
+from pyswarm.client.formatting import ago, ellipsis, local_time, natural_sort_key, seconds_of, short_digest
+from pyswarm.client.images.upload import IMAGES, image_path
 from pyswarm.common import api
 
+_UNFINISHED = "unfinished"
 _USERS_WIDTH = 50
 _HEADINGS = {
     **{name: name.upper() for name in ("Name", "Tags", "Digest", "Platforms", "Size", "Copies", "Pushed")},
@@ -43,10 +43,6 @@ def _names_of(image: api.Image) -> list[str]:
 images_argument = click.argument(
     "references", metavar="IMAGE [IMAGE...]", nargs=-1, required=True, shell_complete=complete_names(IMAGES, _names_of)
 )
-
-
-def image_path(reference: str) -> ApiPath[api.Image]:
-    return ApiPath(path_to(IMAGES, reference).replace(quote("/", safe=""), "/"))
 
 
 @command("ls", "List the images that the cluster stores. COPIES shows the complete copies, and how many are wanted.")
@@ -80,11 +76,15 @@ def _row(image: api.Image, now: float, is_short: bool) -> Row:
         Platforms=_platforms(image),
         Size=format_size(image["Size"]),
         Copies=f"{image['Copies']}/{image['WantedCopies']}",
-        Pushed=ago(image["PushedAt"], now),
+        Pushed=ago(image["PushedAt"], now) if _is_pushed(image) else _UNFINISHED,
         UsedBy=ellipsis(users, _USERS_WIDTH) if is_short else users,
     )
     row.labels = image["Labels"]
     return row
+
+
+def _is_pushed(image: api.Image) -> bool:
+    return seconds_of(image["PushedAt"]) > 0
 
 
 def _platforms(image: api.Image) -> str:
@@ -105,7 +105,7 @@ def _lines(image: api.Image) -> Iterator[str]:
     yield f"Tags:\t\t{', '.join(image['Tags']) or '-'}"
     yield f"Platforms:\t{_platforms(image)}"
     yield f"Size:\t\t{format_size(image['Size'])}"
-    yield f"Pushed:\t\t{local_time(image['PushedAt'])}"
+    yield f"Pushed:\t\t{local_time(image['PushedAt']) if _is_pushed(image) else _UNFINISHED}"
     yield from label_lines("Labels:", image["Labels"])
     yield f"Copies:\t\t{image['Copies']} of {image['WantedCopies']}"
     for holder in image["Holders"]:

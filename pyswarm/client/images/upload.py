@@ -1,16 +1,19 @@
 """Stores an image in the cluster. Only the blobs that the cluster lacks are sent."""
 
+import time
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
+from functools import partial
 from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
+from urllib.parse import quote
 
 from core.errors import FailedPrecondition, PyswarmError, Unavailable
 from core.levels import LEVEL_0_3, LEVEL_0_4
-from core.units import format_size
-from pyswarm.client.connection import ApiPath, Client
+from core.units import format_rate, format_size
+from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.errors import TimedOut
 from pyswarm.client.failover import Effect
 from pyswarm.client.progress.report import Line
@@ -26,11 +29,17 @@ BLOBS = "/pyswarm/blobs"
 _CHUNK = 1 << 20
 _SAMPLE = 1 << 16
 """If so many bytes at the start of a blob do not shrink, the blob is sent without compression."""
+_RENEWAL_PERIOD = 300.0
+"""Seconds after which a long upload asks for its blobs again. The daemon deletes blobs that nobody has asked for."""
 
 Blobs = Mapping[str, Path | bytes]
 """The contents of blobs, by their digests."""
 Progress = Callable[[Sequence[Line]], None]
 T = TypeVar("T")
+
+
+def image_path(reference: str) -> ApiPath[api.Image]:
+    return ApiPath(path_to(IMAGES, reference).replace(quote("/", safe=""), "/"))
 
 
 def across_managers(client: Client, upload: Callable[[], T], advice: str, warn: Callable[[str], None]) -> T:
@@ -69,19 +78,43 @@ def store_image(
     tag: str = "",
     labels: Mapping[str, str] | None = None,
 ) -> api.PushedImage:
-    """Send the missing `blobs`, and store the image whose manifest or index has the digest `manifest`.
+    """Send the missing `blobs`, and call `store_sent_image`."""
+    send_blobs(client, blobs, name, progress)
+    return store_sent_image(client, name, manifest, progress, tag, labels)
+
+
+def store_sent_image(
+    client: Client, name: str, manifest: str, progress: Progress, tag: str = "", labels: Mapping[str, str] | None = None
+) -> api.PushedImage:
+    """Store the image whose manifest or index has the digest `manifest`.
 
     Return the stored image, once it has two copies (one in a cluster of one node).
     """
-    send_blobs(client, blobs, name, progress)
     body = {"Name": name, "Tag": tag, "Manifest": manifest, "Labels": labels or {}}
-    with waiting_for_copies(name, progress):
+    with waiting_for_copies(name, progress, partial(copy_progress, client, name, manifest)):
         return client.post(ApiPath[api.PushedImage](IMAGES), body)
 
 
-def waiting_for_copies(label: str, progress: Progress) -> AbstractContextManager[None]:
-    """Show a line regularly while the block waits for the cluster to store an image."""
-    return ticking(lambda text: progress([Line(label, text)]), lambda: "waiting until the nodes have stored it")
+def waiting_for_copies(
+    label: str, progress: Progress, details: Callable[[], str] = str
+) -> AbstractContextManager[None]:
+    """Show a line with `details` regularly while the block waits for the cluster to store an image."""
+
+    def describe() -> str:
+        return ": ".join(filter(None, ("waiting until the nodes have stored it", details())))
+
+    return ticking(lambda text: progress([Line(label, text)]), describe)
+
+
+def copy_progress(client: Client, name: str, digest: str) -> str:
+    """Return the bytes and the rate of the copy in progress that has come furthest; empty if no node tells them."""
+    with suppress(PyswarmError):  # the push reports its own errors
+        image = client.get(image_path(f"{name}@{digest}"), {"progress": True})
+        if copying := [holder for holder in image["Holders"] if "Stored" in holder]:
+            holder = max(copying, key=lambda item: item["Stored"])
+            share = f"{format_size(holder['Stored'])} of {format_size(image['Size'])}"
+            return f"{holder['Hostname']} has {share}, at {format_rate(holder['Rate'])}"
+    return ""
 
 
 def report_deletions(pushed: api.PushedImage, warn: Callable[[str], None]) -> None:
@@ -121,20 +154,28 @@ def send_missing(
     sent, total = 0, sum(sizes[digest] for digest in missing)
     share = f"{format_size(total)} of {format_size(sum(sizes.values()))}"
 
-    logged = f"sending {share}"
+    sending = f"sending {share}"
+    so_far: list[Line] = []
+    begin = renewed_at = time.monotonic()
+
+    def rate() -> str:
+        return format_rate(sent / max(time.monotonic() - begin, 1.0))
 
     def log(text: str) -> None:
-        nonlocal logged
-        logged = text
+        nonlocal so_far
+        so_far = [Line(label, text)]
 
     def counted(chunks: Iterable[bytes]) -> Iterator[bytes]:
-        nonlocal sent
+        nonlocal sent, renewed_at
         for chunk in chunks:
-            progress([Line(label, f"sending {share}", min(sent, total), total, logged=logged)])
+            if time.monotonic() >= renewed_at + _RENEWAL_PERIOD:
+                _ask_for_missing(client, store, list(sizes))
+                renewed_at = time.monotonic()
+            progress([Line(label, sending, min(sent, total), total, logged=sending), *so_far])
             sent += len(chunk)
             yield chunk
 
-    with ticking(log, lambda: f"sending {share}: {format_size(sent)} so far"):
+    with ticking(log, lambda: f"{sending}: {format_size(sent)} so far, at {rate()}"):
         for digest in missing:
             _put(client, f"{store}/{digest}?size={sizes[digest]}", counted(read(digest)))
     if missing:

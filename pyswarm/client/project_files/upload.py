@@ -9,7 +9,7 @@ from core.docker.images import PROJECT_PATH, cluster_reference
 from core.docker.oci import LAYER, descriptor, digest_of, manifest_of
 from core.errors import FailedPrecondition
 from pyswarm.client.connection import Client
-from pyswarm.client.images.upload import BLOBS, Progress, report_deletions, send_missing, store_image
+from pyswarm.client.images.upload import BLOBS, Progress, report_deletions, send_blobs, send_missing, store_sent_image
 from pyswarm.client.project_files.archive import Tree, measure
 
 _CONFIG = b"{}"
@@ -44,8 +44,9 @@ def store_archive(client: Client, archive: Archive, progress: Progress, warn: Ca
     """Send the archive unless the cluster has it. The files are read again, so that no copy is written to disk."""
     send_missing(client, BLOBS, {archive.digest: archive.size}, lambda _: _unchanged(archive), archive.path, progress)
     blobs = {digest_of(blob): blob for blob in (_CONFIG, archive.manifest)}
+    send_blobs(client, blobs, archive.name, lambda _: None)
     labels = {PROJECT_PATH: archive.path}
-    stored = store_image(client, archive.name, digest_of(archive.manifest), blobs, lambda _: None, labels=labels)
+    stored = store_sent_image(client, archive.name, digest_of(archive.manifest), progress, labels=labels)
     report_deletions(stored, warn)
 
 

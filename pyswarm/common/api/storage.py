@@ -176,7 +176,13 @@ class HostPath(Meta):
     Problem: NotRequired[str]
 
 
-ImageHolder = TypedDict("ImageHolder", {"NodeID": str, "Hostname": str, "State": str, "Error": str})
+class ImageHolder(TypedDict):
+    NodeID: str
+    Hostname: str
+    State: str
+    Error: str
+    Stored: NotRequired[int]
+    Rate: NotRequired[int]
 
 
 class ImageRelease(TypedDict):

@@ -20,8 +20,9 @@ def ticking(report: Callable[[str], None], describe: Callable[[], str]) -> Itera
 
     def tick() -> None:
         while not ended.wait(PERIOD):
+            text = describe()
             elapsed = round(time.monotonic() - begin) * SECOND
-            report(f"{describe()} ({format_duration(elapsed)})")
+            report(f"{text} ({format_duration(elapsed)})")
 
     thread = threading.Thread(target=tick, daemon=True)
     thread.start()

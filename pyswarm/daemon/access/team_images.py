@@ -53,7 +53,12 @@ class TeamBlobs(AdminBlobCalls):
         self._uploads = uploads
 
     def touch(self, digest: str) -> bool:
-        return self._is_own(digest) and self._store.touch(digest)
+        if not (self._is_own(digest) and self._store.touch(digest)):
+            return False
+        key = UploadKey(self._caller.user_id, digest)
+        if key in self._uploads:
+            self._uploads[key] = self._uploads[key]._replace(written_at=monotonic())
+        return True
 
     def size(self, digest: str) -> int | None:
         return self._store.size(digest) if self._is_own(digest) else None

@@ -5,7 +5,6 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 
-from core.clock import SECOND
 from core.docker.images import MAX_MANIFEST, check_name, cluster_reference
 from core.errors import AlreadyExists, InvalidArgument, NotFound, Unavailable
 from core.model import AddedImage, Blob, Image, ImageSpec
@@ -14,14 +13,14 @@ from manager.images import findings, holders
 from manager.images.catalog import check_labels, source_of
 from manager.images.manifests import read_image
 from manager.images.orders import order_for
+from manager.images.push_watch import PushWatch
 from manager.state.store import View
+from pyswarm.daemon.api.image_progress import ask_holders
 from pyswarm.daemon.node_api import NodeApi
 
 _POLL = 0.02
-_STUCK = 5.0
-"""A push fails after this many seconds in which no holder is expected to complete its copy."""
-_COPY_TIMES = 2
-"""The timeout of a push leaves time for a late holder, and then for its replacement."""
+_ASK_PERIOD = 10.0
+"""Seconds between two requests for the holders' progress. Most pushes end before the first."""
 _LONGEST_LIST = 800
 
 
@@ -47,7 +46,7 @@ async def push(node: NodeApi, name: str, tag: str, digest: str, labels: Mapping[
     spec = known.spec if known is not None and is_stored else await _collect(node, view, name, digest)
     added = await cluster.add_image(replace(spec, labels=labels), node.status().node_id)
     try:
-        await _wait_for_copies(node, added.id, _COPY_TIMES * holders.copy_time(spec) / SECOND)
+        await _wait_for_copies(node, added.id)
     except Unavailable as error:
         if not added.warnings:
             raise
@@ -94,9 +93,10 @@ async def _collect(node: NodeApi, view: View, name: str, digest: str) -> ImageSp
     return spec
 
 
-async def _wait_for_copies(node: NodeApi, image_id: str, seconds: float) -> None:
+async def _wait_for_copies(node: NodeApi, image_id: str) -> None:
     clock = asyncio.get_running_loop().time
-    deadline, progress_at = clock() + seconds, clock()
+    watch = PushWatch(clock())
+    asked_at = clock()
     while True:
         view, _ = await node.control().read_state()
         image = view.get(Image, image_id)
@@ -105,12 +105,15 @@ async def _wait_for_copies(node: NodeApi, image_id: str, seconds: float) -> None
         copies, needed = len(holders.copies_of(view, image)), holders.first_copies(view)
         if copies >= needed:
             return
-        if holders.copying(view, image):
-            progress_at = clock()
-        if clock() > min(deadline, progress_at + _STUCK):
-            causes = "; ".join(findings.causes(view, image)) or "no other node has completed its copy in time"
+        watch.note_copying([holder.node_id for holder in holders.copying(view, image)], clock())
+        if watch.has_failed(clock()):
+            causes = "; ".join(findings.causes(view, image)) or "no other node receives it"
             raise Unavailable(
                 f"image {image.spec.name} has {copies} of the {needed} copies that a push needs: {causes}. "
                 "Fix this, and push again"
             )
+        if clock() >= asked_at + _ASK_PERIOD:
+            progress = await ask_holders(node.streams(), view, image)
+            asked_at = clock()
+            watch.note_stored({node_id: item.stored for node_id, item in progress.items()}, asked_at)
         await asyncio.sleep(_POLL)

@@ -5,6 +5,7 @@ import gzip
 import json
 from collections.abc import AsyncIterator
 from dataclasses import replace
+from itertools import count, repeat
 from typing import Any
 
 import aiohttp
@@ -13,9 +14,14 @@ import pytest
 from core.docker import oci
 from core.docker.images import MAX_BLOB, MIN_AGE, engine_name, reference_of
 from core.model import Image, NodeState, NodeStatus, Role
-from pyswarm.daemon.api import image_push
+from manager.images import push_watch
+from manager.images.holders import copying
+from proto.streams_pb2 import ImageProgress
+from pyswarm.daemon.api import image_progress, image_push
 from tests.support.data.pushes import BLOBS, IMAGES, build_from, build_of, index_of, missing_blobs, push, try_push
+from tests.support.memory import memory_cluster
 from tests.support.memory.memory_cluster import MemoryCluster
+from tests.support.memory.stored_images import report_copies
 from tests.support.waiting import eventually
 
 BASE = b"base" * 1000
@@ -170,7 +176,7 @@ async def test_bad_push_is_refused(session, cluster, fields):
 
 
 async def test_push_without_a_second_copy_fails_and_moves_no_tag(session, cluster, monkeypatch):
-    monkeypatch.setattr(image_push, "_STUCK", 0)
+    monkeypatch.setattr(push_watch, "STUCK", 0)
     other = await cluster.add_node("w1")
     await push(session, "web", V1, Tag="latest")
     cluster.agents.image_errors[other.id] = "the disk is full"
@@ -183,8 +189,33 @@ async def test_push_without_a_second_copy_fails_and_moves_no_tag(session, cluste
     assert (await push(session, "web", V2, Tag="latest"))["Tags"] == ["latest"]
 
 
+@pytest.mark.parametrize("arrives", [True, False])
+async def test_push_waits_only_while_bytes_arrive(session, cluster, pyswarm, monkeypatch, arrives: bool):
+    stored = count() if arrives else repeat(0)
+    asked = []
+
+    async def ask_node(streams, node_id: str, image: Image) -> ImageProgress:
+        asked.append(node_id)
+        if arrives and len(asked) == 40:  # later than the limit
+            await cluster.write(lambda tx: report_copies(tx, image.id, node_id))
+        return ImageProgress(stored=next(stored))
+
+    def copying_here(view, image: Image) -> list:
+        return [holder for holder in copying(view, image) if holder.node_id != other.id]
+
+    other = await cluster.add_node("w1")
+    monkeypatch.setattr(memory_cluster, "copying", copying_here)
+    monkeypatch.setattr(image_progress, "ask_node", ask_node)
+    monkeypatch.setattr(image_push, "_ASK_PERIOD", 0)
+    monkeypatch.setattr(push_watch, "SILENCE", 0.5)
+    status, response = await try_push(session, "web", V1)
+    assert status == (200 if arrives else 503)
+    assert ("no other node receives it" in response.get("message", "")) != arrives
+    assert ("unfinished" in (await pyswarm("image", "ls")).stdout) != arrives
+
+
 async def test_failed_push_says_what_it_has_deleted(session, cluster, pyswarm, monkeypatch):
-    monkeypatch.setattr(image_push, "_STUCK", 0)
+    monkeypatch.setattr(push_watch, "STUCK", 0)
     other = await cluster.add_node("w1")
     await pyswarm("team", "create", "shop", "--max-images", "15K")
     await push(session, "shop/web", build_of(b"1" * 10_000))

@@ -11,10 +11,12 @@ from manager.images.usage import releases_by_image, services_by_image, unused_im
 from pyswarm.common import api
 from pyswarm.common.http import json_response, read_body
 from pyswarm.common.json_objects import omit_zero
+from pyswarm.daemon.api.image_progress import ask_holders
 from pyswarm.daemon.api.image_push import push
 from pyswarm.daemon.http.request import (
     control,
     filters,
+    flag,
     node_of,
 )
 from pyswarm.daemon.http.response import done, list_response
@@ -40,9 +42,13 @@ async def inspect(request: web.Request) -> web.Response:
     """Return the image with this id, `NAME[:TAG]` or `NAME@DIGEST`.
 
     It has the `Reference` for specs, a `Size` in bytes, `Platforms`, its `Copies` and `Holders`, `UsedBy`, the
-    `Services` whose present specs use it, and a `Problem` if copies are missing.
+    `Services` whose present specs use it, and a `Problem` if copies are missing. With `progress=1`, a holder that is
+    copying has its `Stored` bytes, and their `Rate` per second.
     """
-    return json_response(await _shown_image(request, request.match_info["ref"]))
+    shown = await _shown_image(request, request.match_info["ref"])
+    if flag(request, "progress"):
+        await _add_progress(request, shown)
+    return json_response(shown)
 
 
 async def create(request: web.Request) -> web.Response:
@@ -116,3 +122,12 @@ async def _shown_image(request: web.Request, ref: str) -> api.Image:
     view, _ = await control(request).read_state()
     image = find_image(view, ref)
     return show_image(view, image, users_by_image(view), services_by_image(view), releases_by_image(view))
+
+
+async def _add_progress(request: web.Request, shown: api.Image) -> None:
+    view, _ = await control(request).read_state()
+    progress = await ask_holders(node_of(request).streams(), view, find_image(view, shown["ID"]))
+    for holder in shown["Holders"]:
+        if (found := progress.get(holder["NodeID"])) is not None:
+            holder["Stored"] = found.stored
+            holder["Rate"] = found.rate

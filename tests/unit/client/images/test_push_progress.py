@@ -11,6 +11,7 @@ import pytest
 from core.errors import FailedPrecondition
 from core.levels import LEVEL
 from pyswarm.cli.output.progress import PlainLines
+from pyswarm.client.images import upload
 from pyswarm.client.images.building import brief_output
 from pyswarm.client.images.local import send_local_image
 from pyswarm.client.images.upload import send_missing, store_image
@@ -67,12 +68,23 @@ def test_slow_upload_gives_lines(log: Log):
             yield b""
 
     send_missing(client_that_lacks("a"), "/blobs", {"a": 1}, read, "image", log)
-    assert "image: sending 1B of 1B: 0B so far (" in log.text
+    assert "image: sending 1B of 1B: 0B so far, at 0B/s (" in log.text
 
 
-def test_slow_copy_to_other_nodes_gives_lines(log: Log):
+def test_long_upload_asks_for_its_blobs_again_so_that_the_daemon_keeps_them(log: Log, monkeypatch):
+    monkeypatch.setattr(upload, "_RENEWAL_PERIOD", 0)
+    client = client_that_lacks("b")
+    send_missing(client, "/blobs", {"a": 1, "b": 2}, lambda _: iter([b"1", b"2"]), "image", log)
+    assert [call.args for call in client.post.call_args_list] == [("/blobs/missing", {"Digests": ["a", "b"]})] * 3
+
+
+@pytest.mark.parametrize(
+    ("progress_of_w1", "details"), [({}, ""), ({"Stored": 1024, "Rate": 512}, ": w1 has 1KiB of 2KiB, at 512B/s")]
+)
+def test_slow_copy_to_other_nodes_gives_lines(log: Log, progress_of_w1: dict[str, int], details: str):
     shown = threading.Event()
     client = client_that_lacks()
+    client.get.return_value = {"Size": 2048, "Holders": [{"Hostname": "m1"}, {"Hostname": "w1", **progress_of_w1}]}
     client.post.side_effect = lambda path, body, **options: shown.wait() if "Manifest" in body else {"Missing": []}
 
     def progress(lines: Sequence[Line]) -> None:
@@ -80,7 +92,7 @@ def test_slow_copy_to_other_nodes_gives_lines(log: Log):
         shown.set()
 
     store_image(client, "web", "sha256:0", {}, progress)
-    assert log.text.startswith("web: waiting until the nodes have stored it (")
+    assert log.text.startswith(f"web: waiting until the nodes have stored it{details} (")
 
 
 def test_brief_output_of_a_build_on_a_node_shows_the_reading(log: Log):

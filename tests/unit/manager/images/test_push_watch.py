@@ -1,0 +1,40 @@
+"""How long a push waits for its copies."""
+
+import math
+from collections.abc import Callable, Sequence
+
+from manager.images.push_watch import PushWatch
+
+DAY = 24 * 3600
+
+
+def failure_time(stored: Callable[[int], dict[str, int]], copying: Sequence[str] = ("a", "b")) -> float:
+    """Return the second in which a push fails. `stored` returns what the holders tell at a time."""
+    watch = PushWatch(0)
+    for now in range(0, DAY, 10):
+        watch.note_copying(copying, now)
+        if watch.has_failed(now):
+            return now
+        watch.note_stored(stored(now), now)
+    return math.inf
+
+
+def test_push_waits_while_one_holder_receives_bytes():
+    assert failure_time(lambda now: {"a": 0, "b": now}) == math.inf
+
+
+def test_push_fails_two_minutes_after_the_last_byte():
+    assert failure_time(lambda now: {"a": 0, "b": min(now, 5000)}) == 5130
+
+
+def test_holder_that_does_not_tell_its_progress_counts_as_working():
+    assert failure_time(lambda now: {"a": 0}) == math.inf
+    assert failure_time(lambda now: {"a": 0, "b": 0} if now < 100 else {"a": 0}) == math.inf
+
+
+def test_holder_that_goes_on_after_a_stall_counts_as_working():
+    assert failure_time(lambda now: {"a": max(now, 1000), "b": min(now, 2000)}) == math.inf
+
+
+def test_push_fails_soon_if_no_holder_is_copying():
+    assert failure_time(lambda now: {}, copying=()) == 10

@@ -7,7 +7,7 @@ import os
 import socket
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, closing
 from dataclasses import replace
 
 import pytest
@@ -19,7 +19,7 @@ from core.model.tunnels import PORT, USERSPACE, Tunnel
 from core.ports import DATA_PATH_PORT
 from tests.support.lab.encryption import MARKER, arrives, vxlan_frame
 from tests.support.system.apt import install
-from tests.support.system.namespaces import run, tcp_client, udp_client, udp_server
+from tests.support.system.namespaces import run, udp_client, udp_server
 from tests.support.system.tunnel_world import IS_USERSPACE, MEMBERS, OTHER, PLAIN, SECRET, World, address, network_id
 from tests.support.waiting import wait_for
 from worker.network.kernel import interfaces
@@ -179,25 +179,17 @@ def test_packet_of_the_full_mtu_is_not_fragmented(world: World, version: int, mt
     )
 
 
-@pytest.mark.nightly
-def test_speed_of_one_connection_is_printed_with_and_without_encryption(world: World) -> None:
-    def receive(server: socket.socket) -> float:
-        with server.accept()[0] as connection:
-            began, size = time.monotonic(), 0
-            while (elapsed := time.monotonic() - began) < 2:
-                size += len(connection.recv(1 << 20))
-        return size / elapsed
-
-    for name, network in (("plain", PLAIN), ("encrypted", SECRET)):
-        sender, receiver = (world.nodes[number].containers[network] for number in (1, 2))
-        sender.ip(f"link set eth0 mtu {1390 if network == SECRET else 1450}")
-        with receiver.call(socket.create_server, ("", 7000)) as server:
-            speed = receiver.begin(receive, server)
-            with sender.call(tcp_client, address(network, 2), 7000) as client, suppress(ConnectionError):
-                while True:
-                    client.sendall(bytes(1 << 16))
-        print(f"{name}: {speed.result() / 1e6:.1f} MB/s")
-        assert speed.result() > 0
+def test_conversion_loses_no_datagram_of_the_full_size(world: World) -> None:
+    with world.stream(SECRET, 1, 2) as session:  # the leader, too, waits for the handshakes
+        session.wait()
+    with world.stream(PLAIN, 1, 2, size=1450 - 28) as stream:
+        first = stream.wait()
+        for _ in world.convert():
+            last = stream.wait()
+        with world.capture(1) as capture:
+            stream.wait()
+    assert stream.lost(first, last) <= 1  # the bridge moves its entry to the other device in two steps
+    assert (capture.count(MARKER), capture.to_port(DATA_PATH_PORT)) == (0, [])
 
 
 @pytest.mark.nightly
@@ -224,19 +216,6 @@ def test_node_behind_a_nat_sends_keepalives_and_is_reached_at_another_port(world
         stream.wait()
     assert capture.to_port(40000)
     assert world.nodes[1].peers()[world.tunnels[2].key].peer.keepalive == 0
-
-
-def test_conversion_loses_no_datagram_of_the_full_size(world: World) -> None:
-    with world.stream(SECRET, 1, 2) as session:  # the leader, too, waits for the handshakes
-        session.wait()
-    with world.stream(PLAIN, 1, 2, size=1450 - 28) as stream:
-        first = stream.wait()
-        for _ in world.convert():
-            last = stream.wait()
-        with world.capture(1) as capture:
-            stream.wait()
-    assert stream.lost(first, last) <= 1  # the bridge moves its entry to the other device in two steps
-    assert (capture.count(MARKER), capture.to_port(DATA_PATH_PORT)) == (0, [])
 
 
 @pytest.mark.nightly

@@ -1,7 +1,8 @@
 """Follows docs/guides on a laptop with four hosts, and compares the output of the commands with the pages.
 
-The guides continue one another. The hosts have pyswarm already, pebble stands in for Let's Encrypt, and a folder for
-the S3 bucket. tests/api/stacks/test_pipelines.py runs the pipelines, and
+The guides continue one another. The hosts have pyswarm already, pebble stands in for Let's Encrypt, a folder for the
+S3 bucket, and wireguard-go for the kernel's WireGuard.
+ tests/api/stacks/test_pipelines.py runs the pipelines, and
 tests/e2e/places/test_guide.py the guide for several places.
 """
 
@@ -16,6 +17,7 @@ import pytest
 from pyswarm.tools.dev import Host
 from tests.support.guides import DOMAIN, Events, Reader
 from tests.support.lab.cluster import CONFIG, Cluster, new_hosts
+from tests.support.lab.encryption import userspace_wireguard
 from tests.support.lab.images import EXAMPLES, build_images, load_images
 from tests.support.manual import DOCS
 from tests.support.servers.pebble import Pebble, run_pebble
@@ -33,7 +35,7 @@ FAILOVER = ("failover", "failover-repairs")
 REPAIRED = ("m1", "m2", "w1")
 PATRONI = str(Path(__file__).parents[1] / "failover" / "patroni-base")
 # pyswarm does not read the rules of this hook, just as it cannot read those of a provider.
-CLOSED_PORT = "table ip provider { chain closed { type filter hook prerouting priority -400; udp dport 4789 drop; }; }"
+CLOSED_PORT = "table ip provider { chain closed { type filter hook prerouting priority -400; udp dport 7948 drop; }; }"
 FAULTS = """
 services:
   worker: {image: busybox, command: [sh, -c, "echo QUEUE_URL is not set; exit 3"]}
@@ -156,7 +158,7 @@ def reader(tmp_path: Path, guides: tuple[str, ...]) -> Iterator[LabReader]:
     build_images("postgres")
     laptop = Laptop(tmp_path)
     disk_size = 8 << 30 if FAILOVER[0] in guides else 0
-    with new_hosts(managers=3, workers=1, disk_size=disk_size) as cluster, ExitStack() as stack:
+    with userspace_wireguard(), new_hosts(3, 1, disk_size=disk_size) as cluster, ExitStack() as stack:
         load_images(cluster, {host.name: ["postgres"] for host in cluster.hosts})
         cluster.start_daemons(*(host.name for host in cluster.hosts))
         for host in cluster.hosts:

@@ -38,8 +38,9 @@ def join(cluster: Cluster, name: str) -> str:
 def problems(cluster: Cluster) -> list[tuple[str, str, str]]:
     """Return the subject, the code and the message of each problem."""
     findings = cluster.api("m1").get("/pyswarm/findings")
-    print(findings)  # pytest shows this after a failure
-    return [(item["Subject"]["Name"], item["Code"], item["Message"]) for item in findings if item["Severity"] != "note"]
+    serious = [item for item in findings if item["Severity"] != "note"]
+    print(*(item["Message"] for item in serious), sep="\n")  # pytest shows this after a failure
+    return [(item["Subject"].get("Name", ""), item["Code"], item["Message"]) for item in serious]
 
 
 def test_only_the_node_behind_the_nat_is_blamed_until_the_networks_are_encrypted(cluster: Cluster) -> None:
@@ -51,7 +52,13 @@ def test_only_the_node_behind_the_nat_is_blamed_until_the_networks_are_encrypted
     assert "behind a NAT" in message
     assert "update --encrypt-networks" in message
     cluster.pyswarm("m1", "update", "--encrypt-networks")
-    wait_for("no problem is left", lambda: not problems(cluster))
+
+    def is_repaired() -> bool:
+        found = problems(cluster)
+        assert not [message for _, _, message in found if "7948" in message]
+        return not found
+
+    wait_for("no problem is left", is_repaired)
 
 
 def test_image_comes_from_behind_the_nat(cluster: Cluster) -> None:

@@ -24,6 +24,7 @@ from tests.support.manual import has_lines
 from tests.support.system.debian_machine import build_package
 from tests.support.system.new_machines import laptop, machines
 from tests.support.waiting import wait_for
+from worker.network.tunnel.wireguard import encryption_problem
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 
@@ -48,6 +49,8 @@ def first_screen(addresses):
     """Return the README's first commands with the machines' addresses, and the output that it shows."""
     lines = re.search(r"(?s)```console\n(.*?)```", (PROJECT / "README.md").read_text())[1]
     lines = lines.replace("root@192.0.2.1", "root@m1").replace("root@192.0.2.2", "root@w1")
+    if encryption_problem(userspace=False):  # the machines share this kernel
+        lines = lines.replace(" --encrypt-networks", "")
     lines = lines.replace("192.0.2.2", addresses["w1"]).splitlines()
     commands = [shlex.split(line[2:], comments=True) for line in lines if line.startswith("$ ")]
     return commands, "\n".join(line for line in lines if not line.startswith("$ "))

@@ -2,6 +2,7 @@
 
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from itertools import islice
 from typing import NamedTuple
 
@@ -68,7 +69,10 @@ class Peers:
     def follow(self, networks: Networks) -> None:
         """Take the paths from the networks that a manager has sent."""
         found = (target for network in networks.values() for target in _targets(network, self._node_id))
-        self.targets = {target.path: target for target in found}
+        before, self.targets = self.targets, {target.path: target for target in found}
+        for path in before.keys() & self.targets.keys():
+            if before[path].is_encrypted != self.targets[path].is_encrypted:  # the silence concerned another port
+                self.links[path] = replace(self.links[path], unexplained=0.0)
         new = [path for path in self.targets if path not in self.links]
         self._delays |= {path: HANDSHAKE_TIME for path in new if self.targets[path].is_encrypted}
         self.links = {path: self.links.get(path) or Link() for path in self.targets}

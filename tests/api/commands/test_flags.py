@@ -69,6 +69,7 @@ ONLY_PYSWARM_IN = {
     "node rm": {"--drain", "--ssh"},
     "node update": {"--move-volumes", "--detach", "--force"},
     "swarm init": {"--ssh", "--package", "--context-name", "--encrypt-networks", "--executor"},
+    "swarm update": {"--encrypt-networks", "--yes"},
     "swarm join": {"--executor"},
 }
 

@@ -105,6 +105,7 @@ def test_closed_relay_port_is_a_finding_about_its_node(cluster: Cluster) -> None
 
 def test_two_nodes_behind_nats_are_named(cluster: Cluster) -> None:
     join(cluster, "w3")
+    cluster.pyswarm("m1", "service", "rm", "site")
     wait_for("both are named", lambda: {item[0] for item in problems(cluster)} == {"w2", "w3"}, 120)
     for subject, _, message in problems(cluster):
         assert f"do not reach {'w2' if subject == 'w3' else 'w3'}, " in message

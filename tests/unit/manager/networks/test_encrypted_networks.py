@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from core.errors import FailedPrecondition
+from core.levels import LEVEL_0_6
 from core.model import (
     Cluster,
     ClusterSpec,
@@ -28,7 +29,9 @@ from core.settings.routes import route_labels
 from manager.control import networks
 from manager.control.api import Rotations
 from manager.control.cluster import update_cluster
+from manager.diagnosis.encryption import plain_in_public
 from manager.diagnosis.nodes import on_nodes
+from manager.networks.conversion import advance
 from manager.networks.encryption_problems import with_encryption_problems
 from manager.queries.ingress_network import create_ingress_network
 from manager.queries.tasks import LOST_ENCRYPTION
@@ -161,3 +164,42 @@ def test_failed_handshakes_are_shown_unless_the_peer_is_down(cluster: SmallClust
     down = cluster.node("plain")
     cluster.put_node(replace(down, status=replace(down.status, state=NodeState.DOWN)))
     assert shown() == ("", "", [0])
+
+
+def encrypt_all(tx) -> None:
+    update_cluster(tx, tx.cluster.meta.version, replace(tx.cluster.spec, encrypt_networks=True), Rotations(), 0)
+
+
+def test_conversion_is_refused_for_a_node_without_wireguard_or_with_an_older_version(cluster: SmallCluster) -> None:
+    old = put_node(cluster, "old", True)
+    cluster.put_node(replace(old, description=replace(old.description, level=LEVEL_0_6)))
+    with pytest.raises(
+        FailedPrecondition, match=f"changed.*\nold: it needs pyswarm 0.7.*\nplain: {PROBLEM}"
+    ):
+        cluster.write(encrypt_all)
+    assert cluster.store.cluster.conversion is None
+
+
+def test_node_that_joins_during_the_check_and_cannot_encrypt_ends_the_conversion(cluster: SmallCluster) -> None:
+    put_node(cluster, "plain", True)
+    back = create_network(cluster, "back")
+    cluster.write(encrypt_all)
+    put_node(cluster, "late", False)
+    cluster.write(lambda tx: advance(tx, tx.cluster))
+    assert f"late: {PROBLEM}" in cluster.store.cluster.conversion.error
+    assert (cluster.store.cluster.spec.encrypt_networks, cluster.store.network("back")) == (False, back)
+
+
+def test_plain_network_is_a_risk_only_with_a_public_address_and_without_an_opt_out(cluster: SmallCluster) -> None:
+    def set_address(name: str, address: str) -> None:
+        node = cluster.store.node(name)
+        cluster.put_node(replace(node, status=replace(node.status, addr=address)))
+
+    set_address("able", "10.0.0.1")
+    set_address("plain", "192.0.2.1")
+    create_network(cluster, "open", encrypted="false")
+    assert list(plain_in_public(cluster.store)) == []
+    create_network(cluster, "back")
+    assert [risk.command for risk in plain_in_public(cluster.store)] == ["pyswarm update --encrypt-networks"]
+    set_address("plain", "100.64.0.2")
+    assert list(plain_in_public(cluster.store)) == []

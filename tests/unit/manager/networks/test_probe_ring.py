@@ -3,9 +3,12 @@
 from dataclasses import replace
 from random import Random
 
+import pytest
+
 from core.model import NetworkPeer, Node, NodeDescription, NodeState, Task
 from core.model.network import PROBES
-from core.model.tunnels import WIREGUARD
+from core.model.tunnels import WIREGUARD, Tunnel
+from manager.dispatcher.nodes import nat_address
 from tests.support.memory.network_world import INGRESS, World, node, task
 
 
@@ -53,3 +56,29 @@ def test_each_node_of_a_large_cluster_has_four_mutual_partners_and_learns_of_eac
         assert all(len(found[key]) == (0 if key in down else 4) for key in names)
         assert all(key in found[other] for key in names for other in found[key])
         before = found
+
+
+def test_in_an_encrypted_cluster_only_partners_and_nodes_behind_a_nat_get_a_tunnel() -> None:
+    def with_key(number: int) -> Node:
+        return replace(probing(f"n{number}"), tunnel=Tunnel(bytes([number]) * 32, f"100.64.0.{number + 1}"))
+
+    def tunnels(node_id: str) -> set[str]:
+        world.check(node_id)
+        held = world.held[node_id][INGRESS.id].values()
+        return {item.node_id for item in held if isinstance(item, NetworkPeer) and item.tunnel} - {node_id}
+
+    ingress = replace(INGRESS, spec=replace(INGRESS.spec, options={"encrypted": ""}))
+    world = World(ingress, *map(with_key, range(10)))
+    assert tunnels("n5") == partners(world, "n5") == {"n3", "n4", "n6", "n7"}
+    world.put(replace(with_key(0), nat_address="192.0.2.9"))
+    assert (len(tunnels("n0")), tunnels("n5") - partners(world, "n5")) == (9, {"n0"})
+    world.put(with_key(0))
+    assert len(tunnels("n0")) == len(tunnels("n5")) == 4
+
+
+@pytest.mark.parametrize(
+    ("source", "is_nat"),
+    [("192.0.2.9", True), ("10.9.0.1", True), ("192.168.1.20", False), ("127.0.0.1", False), ("2001:db8::1", False)],
+)
+def test_node_is_behind_a_nat_if_it_connects_from_outside_its_subnets(source: str, is_nat: bool) -> None:
+    assert nat_address(source, NodeDescription(host_subnets=("192.168.1.0/24",))) == (source if is_nat else "")

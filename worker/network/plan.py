@@ -210,9 +210,11 @@ def plan(networks: Networks, node_id: str, link: NodeLink = DEFAULT_LINK, has_tu
                 continue
             devices[name] = _device(network, link, is_encrypted)
             for peer in network.peers.values():
-                destination = _destination(peer, link, is_encrypted)
+                destination = _destination(peer, is_encrypted)
                 if peer.node_id == node_id or not destination:
                     continue
+                if is_encrypted != network.is_encrypted and not can_send(link.address, peer.node_addr):
+                    continue  # a node of the other IP version, which a conversion has just made reachable
                 mac = mac_of(peer)
                 nodes[name, mac] = destination
                 for address in _addresses_of(peer, is_encrypted):
@@ -258,11 +260,11 @@ def _device(network: KnownNetwork, link: NodeLink, is_encrypted: bool) -> Device
     )
 
 
-def _destination(peer: NetworkPeer, link: NodeLink, is_encrypted: bool) -> str:
-    """Return the address that receives the VXLAN packets for a peer; empty if the device cannot reach it."""
+def _destination(peer: NetworkPeer, is_encrypted: bool) -> str:
+    """Return the address that receives the VXLAN packets for a peer; empty if it is unknown."""
     if is_encrypted:
         return peer.tunnel.address if peer.tunnel else ""
-    return peer.node_addr if can_send(link.address, peer.node_addr) else ""
+    return peer.node_addr
 
 
 def _addresses_of(peer: NetworkPeer, is_encrypted: bool) -> tuple[str, ...]:

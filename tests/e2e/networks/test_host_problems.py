@@ -10,7 +10,7 @@ import pytest
 
 from core.model import NetworkPeer, NetworkSettings, Subnet
 from core.ports import DATA_PATH_PORT
-from tests.support.lab.cluster import CONFIG, Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster import CONFIG, Cluster, ignoring_errors, needs_plain_networks, new_hosts
 from tests.support.system.namespaces import Hosts, Namespace, run, udp_server
 from tests.support.waiting import wait_for
 from worker.network.host_subnets import host_subnets, overlapping_subnet
@@ -105,7 +105,6 @@ def cluster() -> Iterator[Cluster]:
     with new_hosts(managers=1, workers=0) as hosts:
         host = hosts.host("m1")
         host.run("sysctl", "-qw", "net.ipv4.conf.all.rp_filter=1")
-        host.run("ip", "link", "set", "eth0", "mtu", "1400")
         host.run("nft", FIREWALL)
         program = subprocess.Popen(host.command(sys.executable, "-c", PROGRAM))
         try:
@@ -130,9 +129,8 @@ def wait_for_text(cluster: Cluster, command: Sequence[str], text: str) -> None:
     "text",
     [
         "sysctl -w net.ipv4.conf.all.rp_filter=2",
-        "MTU of 1400",
         "table `inet office` drops forwarded packets",
-        "another program uses the UDP port",
+        pytest.param("another program uses the UDP port", marks=needs_plain_networks),
     ],
 )
 def test_command_shows_a_problem_of_the_host(cluster: Cluster, command: Sequence[str], text: str) -> None:

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.lab.cluster import Cluster, new_hosts
+from tests.support.lab.cluster import Cluster, needs_plain_networks, new_hosts
 from tests.support.lab.containers import SERVER, containers
 from tests.support.waiting import wait_for
 
@@ -52,6 +52,7 @@ def test_containers_reach_each_task_and_the_service(pair: Cluster) -> None:
         assert client.ask(virtual_ip(pair), 20) == servers
 
 
+@needs_plain_networks
 def test_packets_between_nodes_use_the_data_path_addresses(pair: Cluster) -> None:
     for name, other in (("m1", "w1"), ("w1", "m1")):
         entries = pair.host(name).run("bridge", "fdb", "show").stdout.decode()

@@ -245,7 +245,7 @@ def test_all_processors_handle_packets_between_nodes(back: Cluster) -> None:
 def test_removed_links_and_rules_are_restored(back: Cluster) -> None:
     host = back.host("w1")
     before = state(host)
-    device = next(line.split()[0] for line in before if line.startswith("pvx"))
+    device = next(line.split()[0].partition("@")[0] for line in before if line.startswith("pvx"))
     host.run("nft", "delete", "table", "inet", "pyswarm")
     host.run("ip", "link", "delete", device)
     wait_for("the host has all links and rules again", lambda: not state(host) ^ before)

@@ -42,6 +42,7 @@ CONFIG = LabConfig(
 
 ENCRYPTED = bool(os.environ.get("PYSWARM_TEST_ENCRYPTED"))
 """Whether all clusters that `Cluster` creates have encrypted networks."""
+needs_plain_networks = pytest.mark.skipif(ENCRYPTED, reason="it concerns the plain packets between nodes")
 _DEFAULT_FLAGS = ("--encrypt-networks",) if ENCRYPTED else ()
 
 _LOG_LINES = 40

@@ -173,9 +173,7 @@ def encrypt_all(tx) -> None:
 def test_conversion_is_refused_for_a_node_without_wireguard_or_with_an_older_version(cluster: SmallCluster) -> None:
     old = put_node(cluster, "old", True)
     cluster.put_node(replace(old, description=replace(old.description, level=LEVEL_0_6)))
-    with pytest.raises(
-        FailedPrecondition, match=f"changed.*\nold: it needs pyswarm 0.7.*\nplain: {PROBLEM}"
-    ):
+    with pytest.raises(FailedPrecondition, match=f"changed.*\nold: it needs pyswarm 0.7.*\nplain: {PROBLEM}"):
         cluster.write(encrypt_all)
     assert cluster.store.cluster.conversion is None
 

@@ -15,3 +15,9 @@ Warnings = TypedDict("Warnings", {"Warnings": Sequence[str] | None}, total=False
 
 class Created(Warnings):
     ID: str
+
+
+class BatchedResponse(TypedDict):
+    Status: int
+    Headers: dict[str, str]
+    Body: str

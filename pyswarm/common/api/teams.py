@@ -78,6 +78,8 @@ class Login(TypedDict):
     TokenID: str
     ExpiresAt: str
     Managers: list[str]
+    FeatureLevel: NotRequired[int]
+    """That of the daemon, as in the response to a ping."""
     Token: NotRequired[str]
     LostRights: NotRequired[str]
     """Why this manager has closed connections with the token in the last minute."""

@@ -10,6 +10,7 @@ from aiohttp import web
 
 from core.clock import SECOND
 from core.errors import NotFound, PyswarmError, Unauthenticated
+from core.levels import LEVEL
 from core.model import Token, TokenChange, User
 from manager.queries.teams import gateway_of
 from manager.state.store import View
@@ -228,4 +229,5 @@ def _show(view: View, caller: Caller) -> api.Login:
         "TokenID": caller.token.digest[:ID_LENGTH],
         "ExpiresAt": show_time(caller.token.expires_at),
         "Managers": list(link_of(view).addresses),
+        "FeatureLevel": LEVEL,
     }

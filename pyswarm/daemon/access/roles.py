@@ -65,6 +65,7 @@ _VIEWER = (
     "GET /pyswarm/port-forward/{ref}",
     "POST /pyswarm/certificates/root",
     "POST /pyswarm/hazards",
+    "POST /pyswarm/batch",
     "GET /containers/json",
     "GET /volumes",
     "GET /volumes/{ref}",

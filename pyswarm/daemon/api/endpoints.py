@@ -9,6 +9,7 @@ from manager.state.store import Kind
 from pyswarm.daemon.api.handlers import (
     audit,
     backup,
+    batch,
     blobs,
     builds,
     certificates,
@@ -98,6 +99,7 @@ ROUTES: tuple[Route, ...] = (
     ("GET", "/services/{ref}", services.inspect),
     ("POST", "/services/{ref}/update", services.update),
     ("DELETE", "/services/{ref}", services.remove),
+    ("POST", "/pyswarm/batch", batch.serve),
     ("GET", "/pyswarm/findings", explanations.list_findings),
     ("POST", "/pyswarm/hazards", hazards.judge),
     ("GET", "/pyswarm/risks", explanations.list_risks),
@@ -232,7 +234,7 @@ DISCOVERY_ROUTES: tuple[Route, ...] = (
     ("GET", "/nodes/{ref}", discovery.inspect_node),
 )
 """All calls of the discovery socket."""
-CANCELLED_WITH_CLIENT = (proxy.proxy_request, pruning.prune_containers, port_forward.connect, builds.build)
+CANCELLED_WITH_CLIENT = (proxy.proxy_request, pruning.prune_containers, port_forward.connect, builds.build, batch.serve)
 """Besides GET and HEAD requests, only calls of these handlers are cancelled if the client closes its connection."""
 
 ROUTER = router_of((*ROUTES, *PROXY_ROUTES))

@@ -47,6 +47,8 @@ class Entry:
 
 ENTRY: web.RequestKey[Entry] = web.RequestKey("audit_entry")
 """Removed when the line is written."""
+REFUSED: web.RequestKey[bool] = web.RequestKey("refused")
+"""Set if the line is that of a refusal. The response may still have a status of success."""
 
 
 def note(request: web.Request, name: str, fields: Sequence[str] = ()) -> None:
@@ -59,6 +61,8 @@ def record(request: web.Request, status: int) -> None:
     """Write the request's line of the audit trail, once. Call it when a stream begins, which may last for days."""
     if (entry := request.pop(ENTRY, None)) is not None:
         entry.write(entry, status)
+        if status in (401, 403):
+            request[REFUSED] = True
 
 
 def log_access(request: web.Request, call: Call, task: Task, node: str, program: str = "") -> None:

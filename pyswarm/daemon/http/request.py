@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import re
 import secrets
+import zlib
 from collections.abc import Collection
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
@@ -13,10 +14,13 @@ from aiohttp import web
 from core.clock import SECOND
 from core.errors import InvalidArgument, PermissionDenied
 from core.levels import REQUEST_KEY_HEADER
+from core.units import format_size
+from pyswarm.common.batch import DEFLATE
 from pyswarm.common.http import parse_json
+from pyswarm.daemon.http.errors import ApiError
 from pyswarm.daemon.http.response import JsonCache
 from pyswarm.daemon.node_api import NodeApi
-from pyswarm.daemon.wire.fields import UINT64_MAX
+from pyswarm.daemon.wire.fields import UINT64_MAX, Fields
 from worker.engine_calls.local_engine import LocalEngine
 
 if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
@@ -24,6 +28,8 @@ if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
 
 MAX_BODY = 3 << 19
 """The maximum size of a body in bytes. A config of 1000 KiB in base64 fits."""
+_MAX_LARGE_BODY = 16 << 20
+"""In bytes. A request of this size still fits into a call to the leader."""
 
 
 class Scope(NamedTuple):
@@ -90,6 +96,26 @@ def request_id_of(request: web.Request, content: bytes) -> bytes:
         return new_request_id()
     digest = hashlib.sha256(key.encode(errors="replace") + b"\n" + content).digest()
     return digest[:_REQUEST_ID_BYTES]
+
+
+async def read_large_body(request: web.Request, what: str, advice: str) -> Fields:
+    """Return a body that may have all specs of a stack, and may be compressed.
+
+    `what` and `advice` are for the error with the status 413.
+    """
+    too_large = ApiError(413, f"{what} can have {format_size(_MAX_LARGE_BODY)}: {advice}")
+    try:
+        data = await request.clone(client_max_size=_MAX_LARGE_BODY).read()
+    except web.HTTPRequestEntityTooLarge:
+        raise too_large from None
+    if request.headers.get("Content-Encoding") == DEFLATE:
+        try:
+            data = zlib.decompressobj().decompress(data, _MAX_LARGE_BODY + 1)
+        except zlib.error:
+            raise InvalidArgument(f"the request body is not compressed with {DEFLATE}") from None
+    if len(data) > _MAX_LARGE_BODY:
+        raise too_large
+    return Fields(parse_json(data, "the request body"))
 
 
 def flag(request: web.Request, name: str) -> bool:

@@ -9,7 +9,6 @@ from aiohttp import web
 from core.errors import NotFound
 from core.model import Release, ReleaseRequest, Service
 from core.settings.releases import Cause, Outcome, Progress, State
-from core.units import format_size
 from manager.control.for_teams import own_findings
 from manager.control.releases.progress import Judge
 from manager.control.releases.service_progress import Verdict
@@ -28,7 +27,7 @@ from manager.queries.releases import (
 )
 from manager.state.store import View
 from pyswarm.common import api
-from pyswarm.common.http import json_response, parse_json
+from pyswarm.common.http import json_response
 from pyswarm.common.json_objects import omit_none, omit_zero
 from pyswarm.daemon.api.author import author
 from pyswarm.daemon.api.handlers.services import warnings_about
@@ -36,19 +35,16 @@ from pyswarm.daemon.api.node_diagnostics import with_diagnostics
 from pyswarm.daemon.findings import routing_of
 from pyswarm.daemon.http.audit import log_change
 from pyswarm.daemon.http.caller import CALLER, WHOLE_VIEW
-from pyswarm.daemon.http.errors import ApiError
 from pyswarm.daemon.http.request import (
     control,
     flag,
     new_request_id,
     node_of,
+    read_large_body,
 )
 from pyswarm.daemon.wire.explanation import show_findings
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.releases import read_deployment, read_rollback, show_object, show_release
-
-_MAX_BODY = 16 << 20
-"""In bytes. A request of this size still fits into a call to the leader."""
 
 
 async def deploy(request: web.Request) -> web.Response:
@@ -62,6 +58,7 @@ async def deploy(request: web.Request) -> web.Response:
     `MayStopFirst` names the services that may stop first if the nodes have no room for one more task.
     With `AcceptErrors`, failed requests do not fail the release.
     If a dry run is refused, the audit trail names its `intent`: `deploy`, `remove`, `rollback` or `run`.
+    The request can have `Content-Encoding: deflate`.
     """
     return await _submit(request, read_deployment)
 
@@ -128,7 +125,7 @@ async def _submit(request: web.Request, read: Callable[[Fields, str, str], Relea
     cluster = control(request)
     is_dry_run = flag(request, "dryRun")
     by = author(request)
-    fields = await _read_large_body(request)
+    fields = await read_large_body(request, "a release's request", "split the stack")
     request_id = fields.text("RequestID").encode() or new_request_id()
     wanted = read(fields, request.match_info["stack"], by)
     fields.refuse_others()
@@ -158,14 +155,6 @@ async def _submit(request: web.Request, read: Callable[[Fields, str, str], Relea
         "Warnings": warnings,
     }
     return json_response(body, status=201 if is_stored else 200)
-
-
-async def _read_large_body(request: web.Request) -> Fields:
-    try:
-        data = await request.clone(client_max_size=_MAX_BODY).read()
-    except web.HTTPRequestEntityTooLarge:
-        raise ApiError(413, f"a release's request can have {format_size(_MAX_BODY)}: split the stack") from None
-    return Fields(parse_json(data, "the request body"))
 
 
 def _warnings(request: web.Request, release: Release, before: Mapping[str, Service]) -> Iterator[str]:

@@ -12,6 +12,7 @@ from pyswarm.daemon.api.endpoints import ROUTES
 
 WITHOUT_CHANGE = {
     "/pyswarm/stacks/{stack}/policy",
+    "/pyswarm/batch",
     *(f"/pyswarm/{path}" for path in ("login", "recovery/plan", "certificates/root", "builds/local", "hazards")),
     *(f"/pyswarm/{noun}/check" for noun in ("services", "networks", "routes")),
     *(f"/pyswarm/services/{word}" for word in ("dry-run", "volumes")),

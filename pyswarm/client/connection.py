@@ -5,24 +5,29 @@ import json
 import math
 import os
 import socket
+import zlib
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from io import BufferedReader, BytesIO
-from typing import TYPE_CHECKING, BinaryIO, Generic, Literal, Protocol, TypeVar, overload, runtime_checkable
-from urllib.parse import quote, urlencode
+from typing import TYPE_CHECKING, BinaryIO, Literal, Protocol, TypeVar, cast, overload, runtime_checkable
+from urllib.parse import quote
 
 from core.docker.log_frames import END_MARKS_HEADER
-from core.errors import FailedPrecondition, InvalidArgument, Unavailable
-from core.levels import FIRST, LEVEL_HEADER
+from core.errors import FailedPrecondition, InvalidArgument, PyswarmError, Unavailable
+from core.levels import FIRST, LEVEL_0_7
 from pyswarm.client.errors import ApiError, CannotConnect, ConnectionLost
 from pyswarm.client.failover import Effect, Failover
+from pyswarm.client.reads import ApiPath as ApiPath
+from pyswarm.client.reads import Headers, Query, Read, batch_of, target_of
+from pyswarm.client.remembered import Key, Remembered, Response, response_of
 from pyswarm.client.retry import RESTART_TIMEOUT, is_temporary
 from pyswarm.client.socket_advice import how_to_join_group, how_to_start
 from pyswarm.client.ssh.address import SCHEME, SshAddress, parse_address
 from pyswarm.client.time_limit import SILENCE, TimeLimit
 from pyswarm.client.two_way import Duplex, RawStream
-from pyswarm.client.unix_http import ResponseCut, UnixConnection, responds
+from pyswarm.client.unix_http import Greeting, ResponseCut, UnixConnection, greeting_in, responds
 from pyswarm.common import api
+from pyswarm.common.batch import BATCH_PATH, DEFLATE, MOST_READS, REGISTRY_AUTH
 from pyswarm.common.socket_path import DEFAULT_SOCKET, HOST_VARIABLE, TOKEN_VARIABLE
 
 if TYPE_CHECKING:
@@ -34,18 +39,14 @@ _CHUNK = 65536
 _PING_TIMEOUT = 2.0
 _OTHER_ENGINES = {"Docker": "Docker Engine", "Libpod": "Podman"}
 """Engines that may listen on the socket instead of pyswarm. The keys are their names in the header `Server`."""
-Body = str | BinaryIO | Iterable[bytes] | None
-Query = Mapping[str, object] | None
-Headers = Mapping[str, str] | None
+COMPRESSED = {"Content-Encoding": DEFLATE, "Accept-Encoding": DEFLATE}
+"""With these headers, the client compresses a JSON body. Only some routes accept that."""
+Body = str | bytes | BinaryIO | Iterable[bytes] | None
 Parts = Generator[bytes, None, None]
 T = TypeVar("T")
-T_co = TypeVar("T_co", covariant=True)
 
 
-class ApiPath(str, Generic[T_co]):
-    """A path of the API with the shape of its response, such as `ApiPath[api.Router]("/pyswarm/router")`."""
-
-    __slots__ = ()
+_BATCH = ApiPath[list[api.BatchedResponse | None]](BATCH_PATH)
 
 
 @runtime_checkable
@@ -88,6 +89,7 @@ class Client:
         """The `interruptions` at that time. After a further one, another version may respond."""
         self.limit = self._tunnel.limit if self._tunnel else TimeLimit()
         self._failover = Failover(self._tunnel, self.limit)
+        self._remembered = Remembered()
 
     def wait_through_outages(self, warn: Callable[[str], None], seconds: float = RESTART_TIMEOUT) -> None:
         """Repeat requests from now on while the daemon restarts or has no leader, and limit outages to `seconds`."""
@@ -167,7 +169,7 @@ class Client:
         """Return the daemon's feature level (core.levels). Daemons below level 5 do not report it."""
         self._check_engine()
         if self._level_read_at != self.interruptions:
-            self._ping()
+            self._note_level(self._failover.run(self._ping, Effect.READ))
         return self._level
 
     def daemon_time(self) -> float:
@@ -180,6 +182,48 @@ class Client:
         """Raise FailedPrecondition if the daemon is too old for `what`."""
         if self.feature_level() < level:
             raise FailedPrecondition(f"the daemon at {self.host} is too old for {what}: run `pyswarm node upgrade`")
+
+    def remembering(self) -> AbstractContextManager[None]:
+        """Return a block in which a repeated GET request gets the first response again. Do not poll in it.
+
+        The client forgets all responses when it sends a change, and when the daemon is unavailable.
+        """
+        return self._remembered.keeping()
+
+    def forget_responses(self) -> None:
+        self._remembered.forget()
+
+    def prefetch(self, reads: Iterable[Read[object]], guard: Read[object] | None = None) -> None:
+        """Send the reads in one request, and remember their responses and errors for the calls that follow.
+
+        It only saves round trips: a call without such a response sends its own request. This happens outside
+        `remembering`, with daemons up to version 0.6.0, and if the batch fails. If the daemon refuses the read `guard`,
+        it leaves out the others, so that the audit trail gets only one line.
+        """
+        if not self._remembered.is_on:
+            return
+        self._check_engine()
+        if self._level < LEVEL_0_7:
+            return
+        wanted = {self._key_of(read): read for read in ([guard, *reads] if guard else reads)}
+        keys = [key for key in wanted if self._remembered.find(key) is None][:MOST_READS]
+        if len(keys) < 2:
+            return
+        missing = [wanted[key] for key in keys]
+        batch = batch_of(missing, f"/{self._version}", is_guarded=missing[0] is guard)
+        with suppress(PyswarmError):
+            responses = self.post(_BATCH, batch, headers=COMPRESSED, effect=Effect.READ)
+            for key, item in zip(keys, responses, strict=True):
+                if item is not None:
+                    self._remembered.add(key, response_of(item["Status"], item["Headers"], item["Body"].encode()))
+
+    def _key_of(self, read: Read[object]) -> Key:
+        return _key(self._target(read.path, read.query), *_encoded(read.body, read.headers))
+
+    def ask(self, read: Read[T]) -> T:
+        """Return the response to a read."""
+        method = "GET" if read.body is None else "POST"
+        return cast(T, self._call(method, read.path, read.query, read.body, True, read.headers, Effect.READ))
 
     @overload
     def get(self, path: Literal["/info"]) -> api.Info: ...
@@ -203,7 +247,8 @@ class Client:
     def header(self, path: str, query: Mapping[str, object], name: str) -> str:
         """Return a header of the response to a HEAD request; empty if it is missing, as after an error."""
         self._check_engine()
-        return self._head_of("HEAD", self._target(path, query)).getheader(name, "")
+        response, _ = self._failover.run(lambda: self._fetch("HEAD", self._target(path, query)), Effect.READ)
+        return response.getheader(name, "")
 
     @overload
     def post(
@@ -258,6 +303,7 @@ class Client:
     def open_duplex(self, path: str, query: Mapping[str, object]) -> Duplex:
         """Start a POST request. The caller then sends the body and receives the response at the same time."""
         self._check_engine()
+        self._remembered.forget()
         connection = self._connect()
         connection.putrequest("POST", self._target(path, query))
         connection.putheader("Transfer-Encoding", "chunked")
@@ -295,26 +341,44 @@ class Client:
 
     def _read(self, method: str, path: str, query: Query, body: Body, headers: Headers, effect: Effect) -> bytes:
         """Make a call, and return the whole body of its response."""
+        target = self._target(path, query)
+        key = _key(target, body, headers)
 
         def attempt() -> bytes:
-            response, data = self._fetch(method, self._target(path, query), body, headers)
-            self._check_status(response, data)
-            return data
+            response = self._remembered.find(key) if effect is Effect.READ else None
+            if response is None:
+                head, data = self._fetch(method, target, _compressed(body, headers), headers)
+                response = response_of(head.status, dict(head.getheaders()), data)
+            self._check_status(response)
+            if method == "GET":
+                self._remembered.add(key, response)
+            return response.body
+
+        return self._run(attempt, effect)
+
+    def _run(self, attempt: Callable[[], T], effect: Effect) -> T:
+        """Return the result of `attempt`, which sends a request. Forget the responses that may be outdated then."""
+
+        def forgetting() -> T:
+            try:
+                return attempt()
+            except PyswarmError as error:
+                if is_temporary(error) or not isinstance(error, ApiError) or error.has_unknown_outcome:
+                    self._remembered.forget()
+                raise
+            finally:
+                if effect is not Effect.READ:
+                    self._remembered.forget()
 
         self._check_engine()
-        return self._failover.run(attempt, effect)
+        return self._failover.run(forgetting, effect)
 
-    def _head_of(self, method: str, target: str) -> http.client.HTTPResponse:
-        """Return a response of which only the headers count."""
-        response, _ = self._failover.run(lambda: self._fetch(method, target), Effect.READ)
-        return response
-
-    def _check_status(self, response: http.client.HTTPResponse, data: bytes) -> None:
+    def _check_status(self, response: Response) -> None:
         """Raise ApiError for an error status. Any response but a temporary error ends an outage."""
         if response.status < 400:
             self.limit.note_success()
             return
-        error = ApiError(response.status, reason_of(data), response.getheader)
+        error = ApiError(response.status, reason_of(response.body), response.header)
         if not (is_temporary(error) or error.has_unknown_outcome):
             self.limit.note_success()
         raise error
@@ -330,6 +394,8 @@ class Client:
             self._tunnel.release(connection)
         else:
             connection.close()
+        if response.getheader("Content-Encoding") == DEFLATE:
+            data = self._do(lambda: zlib.decompress(data))
         return response, data
 
     def _send(
@@ -346,32 +412,40 @@ class Client:
             if response.status >= 400:
                 with response:
                     reason = self._do(response.read)
-            self._check_status(response, reason)
+            self._check_status(response_of(response.status, dict(response.getheaders()), reason))
             return response
 
-        self._check_engine()
-        return self._failover.run(attempt, effect)
+        return self._run(attempt, effect)
 
     def _target(self, path: str, query: Query) -> str:
-        parameters = urlencode({key: shown_parameter(value) for key, value in (query or {}).items()})
-        return f"/{self._version}{path}" + (f"?{parameters}" if parameters else "")
+        return f"/{self._version}{target_of(path, query)}"
 
     def _check_engine(self) -> None:
         """Raise FailedPrecondition if another engine listens on the socket."""
         if self._is_checked:
             return
-        server = self._ping().getheader("Server", "")
-        if name := _OTHER_ENGINES.get(server.partition("/")[0]):
+        greeting = self._failover.run(self._first_greeting, Effect.READ)
+        self._note_level(greeting)
+        if name := _OTHER_ENGINES.get(greeting.server):
             raise FailedPrecondition(
                 f"{self.host} is the socket of {name}, not of the pyswarm daemon, which listens on "
                 f"unix://{DEFAULT_SOCKET} by default: correct --host or {HOST_VARIABLE}"
             )
         self._is_checked = True
 
-    def _ping(self) -> http.client.HTTPResponse:
-        response = self._head_of("GET", "/_ping")
-        self._level, self._level_read_at = int(response.getheader(LEVEL_HEADER, FIRST)), self.interruptions
-        return response
+    def _first_greeting(self) -> Greeting:
+        """Return what the daemon says about itself. A tunnel may have learnt that at its login."""
+        if self._tunnel is None:
+            return self._ping()
+        self._tunnel.open()
+        return self._tunnel.greeting or self._ping()
+
+    def _ping(self) -> Greeting:
+        response, _ = self._fetch("GET", "/_ping")
+        return greeting_in(response)
+
+    def _note_level(self, greeting: Greeting) -> None:
+        self._level, self._level_read_at = greeting.level, self.interruptions
 
     def _exchange(
         self, connection: UnixConnection, method: str, target: str, body: Body, headers: Headers
@@ -435,7 +509,7 @@ class Client:
         """If the connection breaks, raise ConnectionLost."""
         try:
             return step()
-        except (OSError, http.client.HTTPException) as error:
+        except (OSError, http.client.HTTPException, zlib.error) as error:
             is_cut = isinstance(error, ResponseCut | ConnectionResetError | http.client.IncompleteRead)
             reason = "the response is incomplete" if is_cut else repr(error)
             raise ConnectionLost(f"lost the connection to the daemon at {self.host}: {reason}") from None
@@ -477,11 +551,15 @@ def _encoded(body: object, headers: Headers) -> tuple[str | None, dict[str, str]
     return json.dumps(body), {"Content-Type": "application/json", **(headers or {})}
 
 
-def shown_parameter(value: object) -> str:
-    """Return `value` as the API expects it in a query."""
-    if isinstance(value, bool):
-        return "1" if value else "0"
-    return value if isinstance(value, str) else json.dumps(value)
+def _compressed(body: Body, headers: Headers) -> Body:
+    """Return a JSON body in the encoding that its headers state."""
+    if isinstance(body, str) and (headers or {}).get("Content-Encoding") == DEFLATE:
+        return zlib.compress(body.encode())
+    return body
+
+
+def _key(target: str, body: Body, headers: Headers) -> Key:
+    return target, body, (headers or {}).get(REGISTRY_AUTH, "")
 
 
 def _number(text: str) -> float:

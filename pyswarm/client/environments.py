@@ -5,18 +5,22 @@ from collections.abc import Mapping, Sequence
 from core.levels import LEVEL_0_6
 from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.errors import FORBIDDEN, NOT_FOUND, ApiError
+from pyswarm.client.reads import Read
 from pyswarm.common import api
 
 
 def stored_variables(client: Client, stack: str, intent: str = "") -> dict[str, str]:
     """Return the variables; none for an older daemon. `intent` names a refusal in the audit trail, such as `deploy`."""
-    query = {"dryRun": True, "intent": intent} if intent else None
     try:
-        return client.get(variables_path(stack), query)["Variables"]
+        return client.ask(variables_read(stack, intent))["Variables"]
     except ApiError as error:
         if error.status == NOT_FOUND or (error.status == FORBIDDEN and client.feature_level() < LEVEL_0_6):
             return {}
         raise
+
+
+def variables_read(stack: str, intent: str) -> Read[api.Environment]:
+    return Read(variables_path(stack), {"dryRun": True, "intent": intent} if intent else None)
 
 
 def change_variables(

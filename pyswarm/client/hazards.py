@@ -6,8 +6,8 @@ from core.levels import LEVEL_0_5
 from core.settings.releases import Action
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import FORBIDDEN, NOT_FOUND, ApiError, fail_if
-from pyswarm.client.failover import Effect
 from pyswarm.client.older_hazards import hazards_in_client
+from pyswarm.client.reads import Read
 from pyswarm.common import api
 
 HAZARDS = ApiPath[list[api.Hazard]]("/pyswarm/hazards")
@@ -18,11 +18,15 @@ _UNKNOWN_ROUTE = (NOT_FOUND, FORBIDDEN)
 def hazards_of(client: Client, proposal: api.Proposal) -> list[api.Hazard]:
     """Return the hazards of a change. If the daemon is too old to judge it, return the few that the client finds."""
     try:
-        return client.post(HAZARDS, proposal, effect=Effect.READ)
+        return client.ask(hazards_read(proposal))
     except ApiError as error:
         if not _is_too_old(client, error):
             raise
     return hazards_in_client(client, proposal)
+
+
+def hazards_read(proposal: api.Proposal) -> Read[list[api.Hazard]]:
+    return Read(HAZARDS, body=proposal)
 
 
 def _is_too_old(client: Client, error: ApiError) -> bool:

@@ -8,7 +8,7 @@ from core.settings.sidecars import SIDECAR_OF
 from core.settings.stacks import full_name
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.errors import FORBIDDEN, ApiError, OperationFailed
-from pyswarm.client.failover import Effect
+from pyswarm.client.reads import Read
 from pyswarm.client.workloads import main_of
 from pyswarm.common import api
 from pyswarm.common.node_networks import NODE_NETWORKS, network_id
@@ -62,7 +62,11 @@ def objects_of(client: Client, collection: Literal["configs"], stack: str) -> li
 @overload
 def objects_of(client: Client, collection: Supporting, stack: str) -> Sequence[api.Secret | api.Network]: ...
 def objects_of(client: Client, collection: str, stack: str) -> object:
-    return client.get(f"/{collection}", {"filters": filters_for(stack)})
+    return client.ask(objects_read(collection, stack))
+
+
+def objects_read(collection: str, stack: str) -> Read[object]:
+    return Read(f"/{collection}", {"filters": filters_for(stack)})
 
 
 def services_of(client: Client, stack: str) -> list[api.Service]:
@@ -101,9 +105,11 @@ def require_own(client: Client, stack: str, intent: str) -> None:
     if client.is_admin:
         return
     try:
-        client.post(
-            f"{path_to('/pyswarm/stacks', stack)}/releases", {}, {"dryRun": True, "intent": intent}, effect=Effect.READ
-        )
+        client.ask(ownership_read(stack, intent))
     except ApiError as error:
         if error.status == FORBIDDEN:  # other errors are about the empty release
             raise
+
+
+def ownership_read(stack: str, intent: str) -> Read[object]:
+    return Read(f"{path_to('/pyswarm/stacks', stack)}/releases", {"dryRun": True, "intent": intent}, body={})

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import unless_not_found
+from pyswarm.client.reads import Read
 from pyswarm.common import api
 
 PATHS = ApiPath[list[api.HostPath]]("/pyswarm/paths")
@@ -11,7 +12,11 @@ PATHS = ApiPath[list[api.HostPath]]("/pyswarm/paths")
 
 def stored_paths(client: Client, with_nodes: bool = False) -> list[api.HostPath] | None:
     """Return the paths that the cluster keeps track of; None if the daemon has an earlier version."""
-    return unless_not_found(lambda: client.get(PATHS, {"nodes": with_nodes}))
+    return unless_not_found(client.ask, paths_read(with_nodes))
+
+
+def paths_read(with_nodes: bool = False) -> Read[list[api.HostPath]]:
+    return Read(PATHS, {"nodes": with_nodes})
 
 
 def folders_used_by(client: Client, services: Sequence[api.Service]) -> list[api.HostPath]:

@@ -7,7 +7,9 @@ import socket
 from collections.abc import Callable
 from contextlib import closing, suppress
 from time import monotonic
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
+
+from core.levels import FIRST, LEVEL_HEADER
 
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer, WriteableBuffer
@@ -16,6 +18,19 @@ SilenceCheck = Callable[[float], bool]
 """Gets the `monotonic` time since which a socket waits. Raises an error to end the wait, or returns whether the
 server has shown that it is alive."""
 _CHECK_INTERVAL = 1.0
+
+
+class Greeting(NamedTuple):
+    """What a server says about itself."""
+
+    server: str
+    """The program's name, without its version."""
+    level: int
+    """The feature level (core.levels)."""
+
+
+def greeting_in(ping: http.client.HTTPResponse) -> Greeting:
+    return Greeting(ping.getheader("Server", "").partition("/")[0], int(ping.getheader(LEVEL_HEADER, FIRST)))
 
 
 class ResponseCut(ConnectionError):
@@ -93,7 +108,7 @@ class UnixConnection(http.client.HTTPConnection):
         if isinstance(self.sock, _Socket):
             self.sock.check_silence = check
 
-    def ping(self, timeout: float | None = None) -> None:
+    def ping(self, timeout: float | None = None) -> Greeting:
         """Wait for up to `timeout` seconds for a response. Later requests have no timeout.
 
         A forwarded socket accepts connections even if no server listens behind it. Raises OSError or HTTPException,
@@ -102,11 +117,13 @@ class UnixConnection(http.client.HTTPConnection):
         try:
             self._set_timeout(timeout)
             self.request("GET", "/_ping")
-            self.getresponse().read()
+            response = self.getresponse()
+            response.read()
             self._set_timeout(None)
         except BaseException:
             self.close()
             raise
+        return greeting_in(response)
 
     def _set_timeout(self, timeout: float | None) -> None:
         self.timeout = timeout

@@ -3,14 +3,15 @@
 A daemon of an earlier version lacks these API calls. The functions then find nothing.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from core.settings.labels import STACK
 from core.settings.stacks import is_in_stack
 from core.settings.volumes import Policy
-from pyswarm.client.connection import ApiPath, Client
+from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.errors import unless_not_found
 from pyswarm.client.inputs.mounts import named_volumes
+from pyswarm.client.reads import Read
 from pyswarm.common import api
 
 VOLUMES = ApiPath[list[api.Volume]]("/pyswarm/volumes")
@@ -36,6 +37,16 @@ def volumes_of_stack(client: Client, stack: str, services: Sequence[api.Service]
     used = volumes_used_by(client, services)
     labelled = unless_not_found(lambda: client.get(VOLUMES, {"filters": {"label": {f"{STACK}={stack}": True}}}))
     return [*used, *(volume for volume in labelled or () if not volume["Services"])]
+
+
+def placement_reads(specs: Iterable[api.ServiceSpec]) -> list[Read[api.VolumeNotes]]:
+    """Return the requests that ask where the volumes of services with these specs are or would be."""
+    return [Read("/pyswarm/services/volumes", body=spec) for spec in specs if named_volumes(spec)]
+
+
+def problem_reads(specs: Iterable[api.ServiceSpec]) -> list[Read[api.VolumeNotes]]:
+    """Return the requests that ask what is wrong with the volumes of existing services."""
+    return [Read(f"{path_to('/pyswarm/services', spec['Name'])}/volumes") for spec in specs if named_volumes(spec)]
 
 
 def own_volumes(stack: str, services: Sequence[api.Service], volumes: Sequence[api.Volume]) -> list[str]:

@@ -9,8 +9,9 @@ from typing import TypeVar
 import aiohttp
 
 from core.errors import Unavailable
-from pyswarm.client.connection import API_VERSION, ApiPath, Query, reason_of, shown_parameter
+from pyswarm.client.connection import API_VERSION, ApiPath, reason_of
 from pyswarm.client.errors import ApiError
+from pyswarm.client.reads import Query, shown_parameter
 
 T = TypeVar("T")
 _ANSWER_SECONDS = 30.0

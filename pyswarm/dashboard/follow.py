@@ -9,9 +9,10 @@ from typing import TypeVar
 
 from core.errors import InvalidArgument, PyswarmError, Unauthenticated
 from core.logs import logger
-from pyswarm.client.connection import ApiPath, Query, path_to
+from pyswarm.client.connection import ApiPath, path_to
 from pyswarm.client.errors import NOT_FOUND, ApiError, reason_in
 from pyswarm.client.progress.older_daemons import counts_from
+from pyswarm.client.reads import Query
 from pyswarm.client.texts.volumes import is_active
 from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster

@@ -14,6 +14,7 @@ from pyswarm.cli.service.explain import explain_format_option
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import NOT_FOUND, ApiError, OperationFailed
 from pyswarm.client.lookups import name_of
+from pyswarm.client.reads import Read
 from pyswarm.client.texts.findings import (
     ERROR,
     NOTE,
@@ -71,9 +72,12 @@ def explain(client: Client, everything: bool, filters: tuple[tuple[str, str], ..
 @click.pass_obj
 def status(client: Client, strict: bool, shown_as: str) -> None:
     client.require_level(LEVEL_0_4, "`pyswarm status`")
-    found, gaps = _read(client, {"severity": [ERROR, WARNING]})
-    risks = client.get(ApiPath[list[api.Finding]](RISKS))
-    stopped = sorted(name_of(service) for service in client.get("/services") if service.get("Stopped"))
+    problems = {"severity": [ERROR, WARNING]}
+    with client.remembering():
+        client.prefetch([_findings_read(problems), Read(RISKS), Read("/services")])
+        found, gaps = _read(client, problems)
+        risks = client.get(ApiPath[list[api.Finding]](RISKS))
+        stopped = sorted(name_of(service) for service in client.get("/services") if service.get("Stopped"))
     if shown_as == "json":
         not_inspected = [name for gap in gaps for name in gap["Services"]]
         shown = {"Findings": found, "Risks": risks, "NotInspected": not_inspected, **omit_zero(Stopped=stopped)}
@@ -97,9 +101,13 @@ def status(client: Client, strict: bool, shown_as: str) -> None:
 
 def _read(client: Client, filters: Mapping[str, object]) -> tuple[list[api.Finding], list[api.Finding]]:
     """Return the findings that match, and the note about what was not inspected, if there is one."""
-    found = client.get(_FINDINGS, {"filters": filters, "gaps": True})
+    found = client.ask(_findings_read(filters))
     gaps = gaps_in(found)
     return [item for item in found if item not in gaps], gaps
+
+
+def _findings_read(filters: Mapping[str, object]) -> Read[list[api.Finding]]:
+    return Read(_FINDINGS, {"filters": filters, "gaps": True})
 
 
 def _with_subject(finding: api.Finding) -> api.Finding:

@@ -27,7 +27,10 @@ def offer_consent_for(client: Client, name: str) -> None:
     router = read_router(client)["Spec"]
     settings = consent_of(router["ACME"])
     question = f"{name} needs a certificate. Do you accept {describe_terms(settings)}?"
-    if router["TLS"] and not has_consent(settings) and click.confirm(question, err=True):
+    if not router["TLS"] or has_consent(settings):
+        return
+    client.forget_responses()  # the user may take long
+    if click.confirm(question, err=True):
         update_router(client, {"ACME": {"AcceptedDirectory": directory_of(settings)}})
 
 

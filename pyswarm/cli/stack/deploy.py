@@ -16,6 +16,7 @@ from pyswarm.cli.stack.flags import (
     files_options,
     keys_argument,
     options_of,
+    read_piped,
     read_stack,
     stack_argument,
     stack_option,
@@ -25,14 +26,18 @@ from pyswarm.cli.volume.notes import print_problems_of
 from pyswarm.cli.waiting import pass_waiting_client
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.checkout import is_in_ci
-from pyswarm.client.deployment.deploy import deploy_stack
-from pyswarm.client.deployment.desired import desired_stack
+from pyswarm.client.deployment.data_checks import data_reads
+from pyswarm.client.deployment.deploy import deploy_stack, prepare_deployment
+from pyswarm.client.deployment.desired import DesiredStack, desired_stack
+from pyswarm.client.deployment.first_reads import prefetch_stack
+from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.releases import NOTHING_CHANGED, variables_for, with_cluster_settings
 from pyswarm.client.deployment.routes import has_routes
 from pyswarm.client.deployment.subset import chosen_part
 from pyswarm.client.inputs.mounts import named_volumes
-from pyswarm.client.lookups import objects_of
+from pyswarm.client.lookups import objects_of, objects_read
 from pyswarm.client.retry import across_restarts
+from pyswarm.client.volumes import problem_reads
 
 _IN_BACKGROUND = (
     "Since --detach=false was not specified, tasks will be created in the background.\n"
@@ -64,21 +69,42 @@ def _deploy(client: Client, stack: str, given: Mapping[str, FlagValue]) -> None:
     options, console = options_of(given), Console(given["quiet"])
     if given["detach"] and options.wait:
         raise click.UsageError("--timeout and --rollback-on-failure cannot be used with --detach")
-    options = with_cluster_settings(client, options, console)
+    piped = read_piped(given)
+    with client.remembering():
+        prefetch_stack(client, stack, "deploy")
+        options = with_cluster_settings(client, options, console)
+        desired = _checked_stack(client, stack, given, piped, options, console)
+        offer_consent(client, desired.services)
+        options = _with_defaults(options, desired, given["detach"])
+        prepared = prepare_deployment(client, desired, options, console)
+    deploy_stack(client, prepared, options, console)
+    if not options.wait and any(map(named_volumes, desired.services)):
+        with client.remembering():
+            client.prefetch([objects_read("services", stack), *problem_reads(desired.services)])
+            print_problems_of(client, objects_of(client, "services", stack))
+
+
+def _checked_stack(
+    client: Client, stack: str, given: Mapping[str, FlagValue], piped: str, options: DeployOptions, console: Console
+) -> DesiredStack:
     stored = variables_for(client, stack, options, console, intent="deploy")
-    files = read_stack(given, stack, wanted=options.services, stored=stored)
+    files = read_stack(given, stack, wanted=options.services, stored=stored, piped=piped)
     warn_of_mistaken_stack(client, files)
+    next_reads = partial(data_reads, client, options)
     desired = across_restarts(
-        lambda: desired_stack(client, files, stack, options, console), NOTHING_CHANGED, console.warn
+        lambda: desired_stack(client, files, stack, options, console, "deploy", next_reads),
+        NOTHING_CHANGED,
+        console.warn,
     )
-    desired = chosen_part(client, desired, options.services, console)
-    offer_consent(client, desired.services)
-    if given["detach"] is None and (options.is_safe or has_routes(desired.services)):
+    return chosen_part(client, desired, options.services, console)
+
+
+def _with_defaults(options: DeployOptions, desired: DesiredStack, detach: bool | None) -> DeployOptions:
+    """Return `options` with the decisions whether the command waits, and whether it asks questions."""
+    if detach is None and (options.is_safe or has_routes(desired.services)):
         options = options._replace(wait=True)
-    if not options.wait and given["detach"] is None:
+    if not options.wait and detach is None:
         click.echo(_IN_BACKGROUND, err=True)
     if sys.stdin.isatty() and sys.stderr.isatty() and not is_in_ci(os.environ):
         options = options._replace(ask=partial(click.confirm, default=True, err=True))
-    deploy_stack(client, desired, options, console)
-    if not options.wait and any(map(named_volumes, desired.services)):
-        print_problems_of(client, objects_of(client, "services", stack))
+    return options

@@ -109,16 +109,17 @@ def read_stack(
     interpolate: bool = True,
     wanted: Collection[str] = (),
     stored: Mapping[str, str] | None = None,
+    piped: str | None = None,
 ) -> Stack:
     """Return the stack for the values of the flags that `files_options` adds. Print warnings to standard error.
 
     The services `wanted`, with short or full names, activate their profiles. `stored` has the cluster's variables.
+    `piped` is the result of `read_piped`, if the caller has it already.
     """
-    paths = _paths(given)
     stack = load(
-        paths,
+        _paths(given),
         os.environ,
-        read_all(sys.stdin.buffer, "the compose file") if "-" in paths else "",
+        read_piped(given) if piped is None else piped,
         given["profiles"],
         interpolate,
         name=name,
@@ -130,6 +131,11 @@ def read_stack(
     for warning in once_each((*stack.warnings, *check(stack))):
         print_text(warning, err=True)
     return stack
+
+
+def read_piped(given: Mapping[str, FlagValue]) -> str:
+    """Return the file on standard input, if a flag names it. That may take long, so read the cluster's state later."""
+    return read_all(sys.stdin.buffer, "the compose file") if "-" in _paths(given) else ""
 
 
 def warn_of_mistaken_stack(client: Client, files: Stack) -> None:

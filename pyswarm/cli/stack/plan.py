@@ -1,5 +1,8 @@
 """`stack plan`."""
 
+from collections.abc import Mapping
+from functools import partial
+
 import click
 
 from core.settings.socket_mounts import service_notes
@@ -12,13 +15,16 @@ from pyswarm.cli.stack.flags import (
     files_options,
     keys_argument,
     options_of,
+    read_piped,
     read_stack,
     stack_argument,
     warn_of_mistaken_stack,
 )
 from pyswarm.cli.volume.notes import print_plan
 from pyswarm.client.connection import Client
+from pyswarm.client.deployment.data_checks import data_reads
 from pyswarm.client.deployment.desired import desired_stack, with_placeholder_ids
+from pyswarm.client.deployment.first_reads import prefetch_stack
 from pyswarm.client.deployment.plan import plan_stack
 from pyswarm.client.deployment.releases import variables_for, with_cluster_settings
 from pyswarm.client.deployment.subset import chosen_part
@@ -43,12 +49,22 @@ show_values_option = click.option(
 @click.pass_context
 def plan(ctx: click.Context, /, stack: str, show_values: bool, **given: FlagValue) -> None:
     client: Client = ctx.obj
-    console = Console()
-    options = with_cluster_settings(client, options_of(given), console)
+    with client.remembering():
+        has_changes = _print_plan(client, stack, show_values, given)
+    if has_changes:
+        ctx.exit(CHANGES)
+
+
+def _print_plan(client: Client, stack: str, show_values: bool, given: Mapping[str, FlagValue]) -> bool:
+    """Print the plan, and return whether it has changes."""
+    options, console = options_of(given), Console()
+    piped = read_piped(given)
+    prefetch_stack(client, stack, "dry-run")
+    options = with_cluster_settings(client, options, console)
     stored = variables_for(client, stack, options, console, intent="dry-run")
-    files = read_stack(given, stack, wanted=options.services, stored=stored)
+    files = read_stack(given, stack, wanted=options.services, stored=stored, piped=piped)
     warn_of_mistaken_stack(client, files)
-    desired = desired_stack(client, files, stack, options, console, intent="dry-run")
+    desired = desired_stack(client, files, stack, options, console, "dry-run", partial(data_reads, client, options))
     desired = chosen_part(client, desired, options.services, console)
     lines = plan_stack(client, desired, options, console, show_values)
     for line in lines or ["No changes."]:
@@ -59,8 +75,7 @@ def plan(ctx: click.Context, /, stack: str, show_values: bool, **given: FlagValu
         print_text(note, err=True)
     for service in desired.services:
         _print_socket_notes(service)
-    if lines:
-        ctx.exit(CHANGES)
+    return bool(lines)
 
 
 def _print_socket_notes(service: api.ServiceSpec) -> None:

@@ -10,31 +10,19 @@ from pyswarm.cli.output.printing import print_text, print_warnings
 from pyswarm.cli.volume.calls import find_volume, print_problems
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import unless_not_found
-from pyswarm.client.failover import Effect
-from pyswarm.client.inputs.mounts import named_volumes
-from pyswarm.client.volumes import volumes_on
+from pyswarm.client.volumes import placement_reads, problem_reads, volumes_on
 from pyswarm.common import api
 
 
-def problems_of(client: Client, service: api.ChangedService) -> list[str]:
-    """Return what is wrong with the volumes of a service."""
-    if not named_volumes(service["Spec"]):
-        return []
-    path = ApiPath[api.VolumeNotes](f"/pyswarm/services/{service['ID']}/volumes")
-    return (unless_not_found(lambda: client.get(path)) or {}).get("Problems") or []
-
-
 def print_problems_of(client: Client, services: Iterable[api.ChangedService]) -> None:
-    print_warnings(dict.fromkeys(problem for service in services for problem in problems_of(client, service)))
+    """Print what is wrong with the volumes of the services."""
+    responses = [unless_not_found(client.ask, read) or {} for read in problem_reads(item["Spec"] for item in services)]
+    print_warnings(dict.fromkeys(problem for response in responses for problem in response.get("Problems") or ()))
 
 
 def print_plan(client: Client, specs: Iterable[api.ServiceSpec], err: bool = False) -> None:
     """Print where the volumes of services with these specs are or would be, and the warnings."""
-
-    def plan(spec: api.ServiceSpec) -> api.VolumeNotes:
-        return client.post(ApiPath[api.VolumeNotes]("/pyswarm/services/volumes"), spec, effect=Effect.READ)
-
-    responses = [unless_not_found(plan, spec) or {} for spec in specs if named_volumes(spec)]
+    responses = [unless_not_found(client.ask, read) or {} for read in placement_reads(specs)]
     if lines := dict.fromkeys(line for response in responses for line in response.get("Plan") or ()):
         print_text("\n  ".join(["\nVolumes:", *lines]), err)
     print_warnings(warning for response in responses for warning in response.get("Warnings") or ())

@@ -4,6 +4,7 @@ import re
 import subprocess
 import zlib
 from collections.abc import Mapping
+from functools import cache
 from pathlib import Path
 
 from core.clock import SECOND
@@ -50,6 +51,7 @@ def is_older_than(folder: Path, commit: str, commit_time: int) -> bool:
     return 0 < commit_time_in(folder) < commit_time
 
 
+@cache
 def origin_of(folder: Path) -> api.Origin:
     """Return what all clones of the project have in common; see `core.model.releases.Origin`."""
     is_shallow, _, prefix = _git(folder, "rev-parse", "--is-shallow-repository", "--show-prefix").partition("\n")

@@ -14,9 +14,10 @@ from pyswarm.client.deployment.checkout import ci_checkout, origin_of
 from pyswarm.client.deployment.desired import DesiredStack, with_placeholder_ids
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.hazards import hazards_of, report
+from pyswarm.client.hazards import hazards_of, hazards_read, report
 from pyswarm.client.inputs.mounts import named_volumes
 from pyswarm.client.lookups import services_by_name
+from pyswarm.client.reads import Read
 from pyswarm.common import api
 
 
@@ -27,6 +28,19 @@ def check_data(client: Client, desired: DesiredStack, options: DeployOptions, re
             "WARNING: the daemon is too old for most checks of whether this deployment shares or hides data: run "
             "`pyswarm node upgrade`"
         )
+    hazards = hazards_of(client, _proposal(client, desired, options))
+    for hazard in hazards:
+        if hazard["Refusal"]:
+            hazard["Message"] = _with_line(desired, hazard)
+    report(hazards, reporter.warn_once)
+
+
+def data_reads(client: Client, options: DeployOptions, desired: DesiredStack) -> list[Read[object]]:
+    """Return the request of `check_data`; none if it will be about only some of these services."""
+    return [] if options.services else [hazards_read(_proposal(client, desired, options))]
+
+
+def _proposal(client: Client, desired: DesiredStack, options: DeployOptions) -> api.Proposal:
     files = desired.source
     in_checkout = _checkout_paths(desired) if not client.is_remote and options.project_paths != "node" else []
     proposal: api.Proposal = {
@@ -45,11 +59,7 @@ def check_data(client: Client, desired: DesiredStack, options: DeployOptions, re
     if options.prune:
         wanted = {spec["Name"] for spec in desired.services}
         proposal["Removed"] = sorted(services_by_name(client, desired.name).keys() - wanted)
-    hazards = hazards_of(client, proposal)
-    for hazard in hazards:
-        if hazard["Refusal"]:
-            hazard["Message"] = _with_line(desired, hazard)
-    report(hazards, reporter.warn_once)
+    return proposal
 
 
 def _checkout_paths(desired: DesiredStack) -> list[str]:

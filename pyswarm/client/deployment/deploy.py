@@ -1,6 +1,7 @@
 """Deploys a stack: as a release that the cluster carries out, or else directly."""
 
 from collections.abc import Mapping
+from typing import NamedTuple
 
 from core.settings.releases import Action
 from pyswarm.client.connection import Client
@@ -9,6 +10,7 @@ from pyswarm.client.deployment.data_checks import check_data
 from pyswarm.client.deployment.desired import DesiredStack
 from pyswarm.client.deployment.direct.deploy import deploy_directly
 from pyswarm.client.deployment.direct.sending import description
+from pyswarm.client.deployment.first_reads import state_reads
 from pyswarm.client.deployment.groups import independent_groups
 from pyswarm.client.deployment.moved_tags import choose_images
 from pyswarm.client.deployment.options import DeployOptions
@@ -33,14 +35,24 @@ from pyswarm.common import api
 from pyswarm.common.rights import gained_rights
 
 
-def deploy_stack(client: Client, desired: DesiredStack, options: DeployOptions, reporter: Reporter) -> None:
-    """Build and store what the services need, and change the stack.
+class Prepared(NamedTuple):
+    """A deployment whose images and files the cluster has."""
 
-    Raise OperationFailed if a change fails or the services do not come up. The message says which state the stack has.
-    """
+    desired: DesiredStack
+    before: Mapping[str, api.Service]
+    """The stack's services, by name."""
+    headers: Mapping[str, Headers]
+    """The services' credentials for their registries."""
+    hints: str
+    """Lines to add to an error."""
+    is_release: bool
+
+
+def prepare_deployment(client: Client, desired: DesiredStack, options: DeployOptions, reporter: Reporter) -> Prepared:
+    """Build and store what the services need, and warn of the deployment's effects. Change no service."""
     across_restarts(lambda: check_data(client, desired, options, reporter), NOTHING_CHANGED, reporter.warn)
     before, headers, hints = across_managers(
-        client, lambda: _prepare(client, desired, options, reporter), NOTHING_CHANGED, reporter.warn
+        client, lambda: _store(client, desired, options, reporter), NOTHING_CHANGED, reporter.warn
     )
     choose_images(client, desired, before, headers, options, reporter)
     _warn_of_rights(desired, before, reporter)
@@ -51,6 +63,15 @@ def deploy_stack(client: Client, desired: DesiredStack, options: DeployOptions, 
     warn_of_deployment(client, desired, before, new_plans(tried, options), options, reporter)
     _warn_of_removals(tried, reporter)
     is_release = tried is not None if options.has_plans else options.has_releases
+    return Prepared(desired, before, headers, hints, is_release)
+
+
+def deploy_stack(client: Client, prepared: Prepared, options: DeployOptions, reporter: Reporter) -> None:
+    """Change the stack.
+
+    Raise OperationFailed if a change fails or the services do not come up. The message says which state the stack has.
+    """
+    desired, before, headers, hints, is_release = prepared
     response = try_release(client, desired, headers, options, reporter) if is_release else None
     if not response:
         deploy_directly(client, desired, before, headers, hints, options, reporter)
@@ -73,7 +94,7 @@ def deploy_stack(client: Client, desired: DesiredStack, options: DeployOptions, 
         report_schedules(objects_of(client, "services", stack), reporter)
 
 
-def _prepare(
+def _store(
     client: Client, desired: DesiredStack, options: DeployOptions, reporter: Reporter
 ) -> tuple[dict[str, api.Service], dict[str, Headers], str]:
     """Store the images and files. Return the stack's services, their credentials, and lines to add to an error."""
@@ -81,6 +102,7 @@ def _prepare(
     builds.run()
     for archive in desired.copied.archives:
         store_archive(client, archive, reporter.start_progress(), reporter.warn_once)
+    client.prefetch(state_reads(desired.name))  # the client has forgotten them if it has stored something
     before = services_by_name(client, desired.name)
     headers = prepare_services(client, desired.services, before, builds.services, options, reporter)
     return before, headers, "".join(f"\n{hint}" for hint in builds.hints)

@@ -1,7 +1,7 @@
 """The desired state of a stack: the objects that its files describe, checked against the cluster."""
 
-from collections.abc import Callable, Mapping, Sequence
-from copy import deepcopy
+import json
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from core.errors import InvalidArgument, PermissionDenied
@@ -29,21 +29,19 @@ from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.port_order import port_holders, published_ports
 from pyswarm.client.deployment.private_secrets import make_secrets_private
 from pyswarm.client.deployment.project_paths import convert_project_paths
-from pyswarm.client.deployment.refusals import check_policy, refusals_with_lines
+from pyswarm.client.deployment.refusals import check_policy, policy_read, refusals_with_lines
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.deployment.routes import check_routes, former_owner, removed_routes
+from pyswarm.client.deployment.routes import check_routes, former_owner, removed_routes, route_reads
 from pyswarm.client.deployment.safe_defaults import with_safe_defaults
-from pyswarm.client.deployment.service_calls import check_known_fields, check_services
+from pyswarm.client.deployment.service_calls import check_known_fields, check_read, check_services
 from pyswarm.client.errors import NOT_FOUND, ApiError
-from pyswarm.client.failover import Effect
 from pyswarm.client.inputs.families import FAMILIES
 from pyswarm.client.lookups import require_own
 from pyswarm.client.project_files.mounts import Copied
+from pyswarm.client.reads import Read
 from pyswarm.client.workloads import with_kept_count
 from pyswarm.common import api
 from pyswarm.common.references import ID_KEY, NAME_KEY, NOUNS, file_references
-
-_CHECK = "/pyswarm/services/check"
 
 
 class DesiredStack(NamedTuple):
@@ -65,11 +63,17 @@ class DesiredStack(NamedTuple):
 
 
 def desired_stack(
-    client: Client, stack: Stack, name: str, options: DeployOptions, reporter: Reporter, intent: str = "deploy"
+    client: Client,
+    stack: Stack,
+    name: str,
+    options: DeployOptions,
+    reporter: Reporter,
+    intent: str = "deploy",
+    next_reads: Callable[[DesiredStack], Iterable[Read[object]]] = lambda desired: (),
 ) -> DesiredStack:
     """Return the stack's objects, or raise an error for the first mistake in the files. The cluster is not changed.
 
-    For `intent`, see `require_own`.
+    For `intent`, see `require_own`. The caller's `next_reads` are prefetched together with the checks.
     """
     if not name.strip() or name != name.strip("'\""):
         raise InvalidArgument(f"invalid stack name: {name!r}")
@@ -106,7 +110,10 @@ def desired_stack(
     specs = {service["Spec"]["Name"]: service["Spec"] for service in existing}
     for service in desired.services:
         service["Mode"] = with_kept_count(service, specs.get(service["Name"]))["Mode"]
-    limit_notes = check_policy(client, stack, name, with_placeholder_ids(desired.services), desired.networks, intent)
+    checked = with_placeholder_ids(desired.services)
+    policy = policy_read(name, checked, desired.networks, intent)
+    client.prefetch([*_check_reads(desired, checked, existing, options.prune), *next_reads(desired)], guard=policy)
+    limit_notes = check_policy(client, stack, name, policy)
     desired = desired._replace(notes=[*desired.notes, *limit_notes])
     _check_external(client, stack, desired)
     known_networks = client.get("/networks") if stack.networks else ()
@@ -116,12 +123,31 @@ def desired_stack(
     _check_existing(stack, desired, existing)
     _check_ports(stack, name, options.prune, existing)
     port_holders(desired.services, {service["Spec"]["Name"]: service for service in existing})  # raises InvalidArgument
-    with refusals_with_lines(
-        stack, name, lambda body: client.post(_CHECK, with_placeholder_ids([body]), effect=Effect.READ)
-    ):
-        check_services(client, with_placeholder_ids(desired.services), reporter)
-    _check_routes(client, desired, existing, options.prune)
+    with refusals_with_lines(stack, name, lambda body: client.ask(check_read(with_placeholder_ids([body])))):
+        check_services(client, checked, reporter)
+    _check_routes(client, desired, checked, existing, options.prune)
     return desired
+
+
+def _check_reads(
+    desired: DesiredStack, specs: Sequence[api.ServiceSpec], existing: Sequence[api.Service], prune: bool
+) -> Iterator[Read[object]]:
+    """Yield the requests of the checks that follow the policy's. Those of new networks depend on these."""
+    if desired.source.networks:
+        yield Read("/networks")
+    for noun in NOUNS:
+        if _external(getattr(desired.source, f"{noun}s"), f"{noun}s", desired.name):
+            yield Read(files_path(noun))
+    yield check_read(specs)
+    removed = [spec["Name"] for spec in _left_over(desired, existing)] if prune else []
+    yield from route_reads(specs, removed, desired.files["secret"])
+
+
+def _left_over(desired: DesiredStack, existing: Sequence[api.Service]) -> list[api.ServiceSpec]:
+    """Return the specs of the stack's services that are no longer in the files."""
+    names = {spec["Name"] for spec in desired.services}
+    own = [item["Spec"] for item in existing if (item["Spec"].get("Labels") or {}).get(STACK) == desired.name]
+    return [spec for spec in own if spec["Name"] not in names]
 
 
 def add_ids(service: api.ServiceSpec, id_of: Callable[[str, str], str]) -> None:
@@ -135,7 +161,7 @@ def add_ids(service: api.ServiceSpec, id_of: Callable[[str, str], str]) -> None:
 
 def with_placeholder_ids(services: Sequence[api.ServiceSpec]) -> Sequence[api.ServiceSpec]:
     """Return copies for API calls that change nothing. New secrets and configs have no ids yet, so use their names."""
-    copies = deepcopy(services)
+    copies: list[api.ServiceSpec] = json.loads(json.dumps(services))  # several times as fast as `deepcopy`
     for service in copies:
         add_ids(service, lambda noun, item: item)
     return copies
@@ -193,25 +219,32 @@ def _check_external(client: Client, stack: Stack, desired: DesiredStack) -> None
 def _check_new_networks(client: Client, stack: Stack, desired: DesiredStack, known: Sequence[api.Network]) -> None:
     """Raise StackError for a network that the daemon would refuse to create."""
     existing = {network["Name"] for network in known if network["Scope"] == "swarm"}
-    new = {body["Name"]: body for body in desired.networks if body["Name"] not in existing}
+    bodies = [body for body in desired.networks if body["Name"] not in existing]
+    new = {body["Name"]: Read[object]("/pyswarm/networks/check", body=body) for body in bodies}
+    client.prefetch(new.values())
     for key, table in stack.networks.items():
         definition = Section(table, f"networks.{key}")
         try:
-            if body := new.get(object_name(desired.name, key, definition)):
-                client.post("/pyswarm/networks/check", body, effect=Effect.READ)
+            if read := new.get(object_name(desired.name, key, definition)):
+                client.ask(read)
         except ApiError as error:
             if error.status != NOT_FOUND:  # daemons of earlier versions lack the route
                 definition.fail("", error.reason)
 
 
-def _check_routes(client: Client, desired: DesiredStack, existing: Sequence[api.Service], prune: bool) -> None:
+def _check_routes(
+    client: Client,
+    desired: DesiredStack,
+    specs: Sequence[api.ServiceSpec],
+    existing: Sequence[api.Service],
+    prune: bool,
+) -> None:
     """Raise an error if the cluster would refuse a route. It has the place in the files, if it is about one service."""
     keys = {service_name(desired.name, key): key for key in desired.source.services}
-    own = [item["Spec"] for item in existing if (item["Spec"].get("Labels") or {}).get(STACK) == desired.name]
-    left_over = [spec for spec in own if spec["Name"] not in keys]
+    left_over = _left_over(desired, existing)
     removed = [spec["Name"] for spec in left_over] if prune else []
     try:
-        check_routes(client, with_placeholder_ids(desired.services), removed, desired.files["secret"])
+        check_routes(client, specs, removed, desired.files["secret"])
     except ApiError as error:
         if error.service not in keys:
             raise

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.errors import unless_not_found
 from pyswarm.client.progress.stack import ServiceProgress
+from pyswarm.client.reads import Read
 from pyswarm.client.texts.findings import NOTE, VOLUME, attention, findings_of, indented, lines_of, problems_in
 from pyswarm.client.texts.reasons import reasons
 from pyswarm.common import api
@@ -44,8 +45,11 @@ def read_explanation(client: Client, name: str) -> api.Explanation:
 
 def release_findings(client: Client, stack: str) -> list[api.Finding]:
     """Return a finding if the stack's newest release runs, or has not succeeded."""
-    filters = {"stack": [stack], "code": ["release"]}
-    return unless_not_found(lambda: client.get(FINDINGS, {"filters": filters})) or []
+    return unless_not_found(client.ask, release_findings_read(stack)) or []
+
+
+def release_findings_read(stack: str) -> Read[list[api.Finding]]:
+    return Read(FINDINGS, {"filters": {"stack": [stack], "code": ["release"]}})
 
 
 def ttl_notes(client: Client, stack: str = "") -> list[str]:

@@ -44,6 +44,8 @@ class DeployOptions(NamedTuple):
     """Whether the leader plans this release: under `safe`, from feature level 8. `with_cluster_settings` sets it."""
     stores_inputs: bool = False
     """Whether the cluster stores variables, and the files of each release. `with_cluster_settings` sets it."""
+    compresses: bool = False
+    """Whether all managers accept a compressed release. `with_cluster_settings` sets it."""
     has_default_name: bool = False
     """Whether the command does not name the stack."""
     share_data: bool = False

@@ -12,7 +12,7 @@ from pyswarm.client.connection import Client
 from pyswarm.client.deployment.explanations import problem_lines, read_explanation
 from pyswarm.client.deployment.options import DEFAULT_TIMEOUT
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.deployment.service_waiting import read_findings
+from pyswarm.client.deployment.service_waiting import findings_read, read_findings
 from pyswarm.client.deployment.statuses import with_statuses
 from pyswarm.client.deployment.waiting import not_up
 from pyswarm.client.errors import OperationFailed, unless_not_found
@@ -92,7 +92,9 @@ def kills_in(client: Client, release: api.Release) -> list[str]:
 
 
 def _read(client: Client, names: Sequence[str]) -> _Findings:
-    return {name: read_findings(client, name) for name in names}
+    with client.remembering():
+        client.prefetch(map(findings_read, names))
+        return {name: read_findings(client, name) for name in names}
 
 
 def _is_judged(findings: Sequence[api.Finding], is_unchanged: bool) -> bool:

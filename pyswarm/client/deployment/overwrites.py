@@ -9,7 +9,7 @@ from pyswarm.client.deployment.checkout import is_older_than
 from pyswarm.client.deployment.desired import DesiredStack
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.other_settings import may_lack_flags, other_inputs, suspicious_changes
-from pyswarm.client.deployment.releases import NOTHING_CHANGED, path_of
+from pyswarm.client.deployment.releases import NOTHING_CHANGED, path_of, releases_read
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.errors import OperationFailed, unless_not_found
 from pyswarm.client.lookups import specs_of
@@ -29,8 +29,7 @@ def warn_of_overwrites(
     """Warn, and ask if flags may be missing. `existing` has the stack's services by name. Raises OperationFailed."""
     if not existing or not options.has_releases:
         return
-    path = ApiPath[list[api.Release]](path_of(desired.name, "releases"))
-    listed = unless_not_found(lambda: client.get(path)) or []
+    listed = unless_not_found(client.ask, releases_read(desired.name)) or []
     releases = [release for release in listed if not release.get("IsRestart")]
     for warning in _scaling_warnings(client, desired, existing, releases):
         reporter.warn(f"WARNING: {warning}")

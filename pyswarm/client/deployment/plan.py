@@ -9,27 +9,31 @@ from pyswarm.client.connection import Client, files_path
 from pyswarm.client.deployment.builds import StackBuilds
 from pyswarm.client.deployment.data_checks import check_data
 from pyswarm.client.deployment.desired import DesiredStack, add_ids, with_placeholder_ids
-from pyswarm.client.deployment.explanations import release_findings
+from pyswarm.client.deployment.explanations import release_findings, release_findings_read
 from pyswarm.client.deployment.moved_tags import choose_images
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.outages import early_removals
 from pyswarm.client.deployment.overwrites import warn_of_overwrites
-from pyswarm.client.deployment.releases import try_release
+from pyswarm.client.deployment.releases import dry_run_read, try_release
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.deployment.service_calls import check_services
+from pyswarm.client.deployment.service_calls import check_read, check_services
 from pyswarm.client.deployment.side_effects import (
     compare,
+    compare_reads,
     new_plans,
+    unnamed_volume_reads,
     warn_of_deployment,
 )
-from pyswarm.client.deployment.stack_images import prepare_services
-from pyswarm.client.lookups import network_names, objects_of, services_by_name, specs_of
+from pyswarm.client.deployment.stack_images import Headers, prepare_services
+from pyswarm.client.lookups import network_names, objects_of, objects_read, services_by_name, specs_of
+from pyswarm.client.reads import Read
 from pyswarm.client.stopping import is_job, resumed
 from pyswarm.client.texts.canary import planned_steps
 from pyswarm.client.texts.compose_keys import key_lines
 from pyswarm.client.texts.plans import plan_lines, plans_of
 from pyswarm.client.texts.releases import backup_notes, started_services, ttl_note
 from pyswarm.client.texts.workloads import planned_effect, planned_role
+from pyswarm.client.volumes import placement_reads
 from pyswarm.client.workloads import is_cron_job
 from pyswarm.common import api
 from pyswarm.common.references import NOUNS
@@ -57,6 +61,7 @@ def plan_stack(
     headers = prepare_services(client, resolved, existing, builds.services, options, reporter)
     for note in choose_images(client, desired, existing, headers, options, reporter):
         reporter.warn(note)
+    client.prefetch(_last_reads(desired, known, on_all_nodes, headers, options))
     if on_all_nodes:
         check_services(client, with_placeholder_ids(on_all_nodes), reporter)  # now with their images' platforms
     tried = None
@@ -82,6 +87,27 @@ def plan_stack(
     if tried and (lines or any("Refilled" in plan for plan in plans_of(tried.get("Release")).values())):
         lines += plan_lines(tried.get("Release"))
     return lines
+
+
+def _last_reads(
+    desired: DesiredStack,
+    known: Sequence[api.ServiceSpec],
+    on_all_nodes: Sequence[api.ServiceSpec],
+    headers: Mapping[str, Headers],
+    options: DeployOptions,
+) -> Iterator[Read[object]]:
+    """Yield the requests that a plan makes once it has the images. The caller prints the volumes' places."""
+    if on_all_nodes:
+        yield check_read(with_placeholder_ids(on_all_nodes))
+    if options.has_releases:
+        yield dry_run_read(desired, headers, options)
+        yield release_findings_read(desired.name)
+    yield from unnamed_volume_reads(known, options)
+    yield from (Read(files_path(noun)) for noun in NOUNS)
+    yield Read("/networks")
+    yield objects_read("networks", desired.name)
+    yield from compare_reads(desired)
+    yield from placement_reads(with_placeholder_ids(desired.services))
 
 
 def _release_notes(client: Client, stack: str, tried: api.ReleaseResult) -> Iterator[str]:

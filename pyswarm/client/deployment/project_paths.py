@@ -13,9 +13,10 @@ from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.errors import unless_not_found
 from pyswarm.client.images.upload import IMAGES, check_daemon
 from pyswarm.client.lookups import objects_of
-from pyswarm.client.paths import stored_paths
+from pyswarm.client.paths import paths_read, stored_paths
 from pyswarm.client.project_files.deployed import Deployed
 from pyswarm.client.project_files.mounts import ClusterState, Conversion, Copied, refuse_loss
+from pyswarm.client.reads import Read
 from pyswarm.client.volumes import VOLUMES
 from pyswarm.common import api
 
@@ -28,6 +29,7 @@ def convert_project_paths(
         return Copied()
     if copies := options.copies_files(client.is_remote):
         check_daemon(client)
+    client.prefetch([Read(VOLUMES, {"all": True}), paths_read()])
     state = ClusterState(
         objects_of(client, "services", name),
         unless_not_found(lambda: client.get(VOLUMES, {"all": True})) or (),

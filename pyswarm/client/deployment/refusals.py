@@ -15,29 +15,33 @@ from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import object_name, service_name
 from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.services import service_body
-from pyswarm.client.connection import ApiPath, Client, Query, path_to
+from pyswarm.client.connection import Client, path_to
 from pyswarm.client.errors import BAD_REQUEST, NOT_FOUND, ApiError, OperationFailed
-from pyswarm.client.failover import Effect
+from pyswarm.client.reads import Read
 from pyswarm.client.texts.teams import default_limit_notes
 from pyswarm.common import api
 
 
-def check_policy(
-    client: Client,
-    stack: Stack,
-    name: str,
-    services: Sequence[api.ServiceSpec],
-    networks: Sequence[api.NetworkSpec],
-    intent: str,
-) -> list[str]:
+def policy_read(
+    name: str, services: Sequence[api.ServiceSpec], networks: Sequence[api.NetworkSpec], intent: str
+) -> Read[api.PolicyReview]:
+    """Return the request for `check_policy`. `intent` names a refusal in the audit trail."""
+    return Read(_policy_path(name), {"intent": intent}, {"Services": services, "Networks": networks})
+
+
+def _policy_path(name: str) -> str:
+    return f"{path_to('/pyswarm/stacks', name)}/policy"
+
+
+def check_policy(client: Client, stack: Stack, name: str, read: Read[api.PolicyReview]) -> list[str]:
     """Raise OperationFailed with all that the stack's team refuses. Otherwise, return notes on its default limits.
 
-    `intent` names a refusal in the audit trail. Invalid specs and older daemons are left to `refusals_with_lines`.
+    Invalid specs and older daemons are left to `refusals_with_lines`.
     """
     if client.feature_level() < LEVEL_0_5:
         return []
     policy = _Policy(client, stack, name)
-    review = policy.review({"Services": services, "Networks": networks}, {"intent": intent})
+    review = policy.review(read)
     if review is None:
         return []
     if review["Refusals"]:
@@ -68,11 +72,10 @@ class _Policy:
         self._reviews: dict[str, api.PolicyReview | None] = {}
         """By the service's spec as JSON. The searches for a service's refusals try mostly the same specs."""
 
-    def review(self, body: object, query: Query = None) -> api.PolicyReview | None:
+    def review(self, read: Read[api.PolicyReview]) -> api.PolicyReview | None:
         """Return None if a spec is invalid, or the daemon lacks the route."""
-        path = ApiPath[api.PolicyReview](f"{path_to('/pyswarm/stacks', self._name)}/policy")
         try:
-            return self._client.post(path, body, query, effect=Effect.READ)
+            return self._client.ask(read)
         except ApiError as error:
             if error.status not in (BAD_REQUEST, NOT_FOUND):
                 raise
@@ -102,7 +105,7 @@ class _Policy:
             return True  # the key that was left out is required, so it shows nothing
         text = json.dumps(spec, sort_keys=True)
         if text not in self._reviews:
-            self._reviews[text] = self.review({"Services": [spec]})
+            self._reviews[text] = self.review(Read(_policy_path(self._name), body={"Services": [spec]}))
         review = self._reviews[text]
         return review is None or refusal in review["Refusals"]
 

@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from core.levels import LEVEL_0_4, LEVEL_0_5, LEVEL_0_6
+from core.levels import LEVEL_0_4, LEVEL_0_5, LEVEL_0_6, LEVEL_0_7
 from core.settings.releases import NO_LIMIT, SAFE, SWARM
-from pyswarm.client.connection import ApiPath, Client, path_to
+from pyswarm.client.connection import COMPRESSED, ApiPath, Client, path_to
 from pyswarm.client.deployment.checkout import commit_in, commit_time_in, origin_of
 from pyswarm.client.deployment.desired import DesiredStack
 from pyswarm.client.deployment.groups import prerequisites
@@ -20,17 +20,22 @@ from pyswarm.client.deployment.stack_images import Headers
 from pyswarm.client.environments import stored_variables
 from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.client.failover import Effect
+from pyswarm.client.reads import Read
 from pyswarm.client.retry import across_restarts
 from pyswarm.common import api
+from pyswarm.common.batch import REGISTRY_AUTH
 from pyswarm.common.json_objects import omit_none, omit_zero
 
 _TOO_LARGE = 413
-REGISTRY_AUTH = "X-Registry-Auth"
 NOTHING_CHANGED = "No service was changed."
 
 
 def path_of(stack: str, rest: str) -> str:
     return f"{path_to('/pyswarm/stacks', stack)}/{rest}"
+
+
+def releases_read(stack: str) -> Read[list[api.Release]]:
+    return Read(path_of(stack, "releases"))
 
 
 def with_cluster_settings(client: Client, options: DeployOptions, reporter: Reporter) -> DeployOptions:
@@ -50,6 +55,7 @@ def with_cluster_settings(client: Client, options: DeployOptions, reporter: Repo
         stores_inputs=level >= LEVEL_0_6,
         has_restarts=level >= LEVEL_0_5,
         has_watch=level >= LEVEL_0_5,
+        compresses=level >= LEVEL_0_7,
         has_plans=policy == SAFE and level >= LEVEL_0_6,
     )
     if policy == SAFE:
@@ -86,15 +92,11 @@ def try_release(
     intent: str = "dry-run",
 ) -> api.ReleaseResult | None:
     """Send the release, and return the response; None if the stack is too large for a release."""
-    request = dict(_release_of(desired, headers, options))
-    if options.has_plans:
-        request["MayStopFirst"] = without_order(desired.source, desired.name)
-    if options.stores_inputs:
-        request["Inputs"] = desired.source.inputs
+    request = _release_of(desired, headers, options)
     if not is_dry_run:
         request |= _source_of(desired.source.folder, options)
     try:
-        return submit(client, desired.name, "releases", request, reporter, is_dry_run, intent)
+        return submit(client, desired.name, "releases", request, reporter, is_dry_run, intent, options.compresses)
     except ApiError as error:
         if error.status != _TOO_LARGE:
             raise
@@ -109,7 +111,16 @@ def try_release(
         return None
 
 
-def _release_of(desired: DesiredStack, headers: Mapping[str, Headers], options: DeployOptions) -> Mapping[str, object]:
+def dry_run_read(desired: DesiredStack, headers: Mapping[str, Headers], options: DeployOptions) -> Read[object]:
+    """Return the request with which a plan tries the release."""
+    return _dry_run(path_of(desired.name, "releases"), _release_of(desired, headers, options), "dry-run")
+
+
+def _dry_run(path: str, request: Mapping[str, object], intent: str) -> Read[api.ReleaseResult]:
+    return Read(path, {"dryRun": True, "intent": intent}, request)
+
+
+def _release_of(desired: DesiredStack, headers: Mapping[str, Headers], options: DeployOptions) -> dict[str, object]:
     """Return the request for a release. `headers` has the registry credentials by the services' names."""
     after = prerequisites({spec["Name"]: spec for spec in desired.services})
     services = [
@@ -118,7 +129,7 @@ def _release_of(desired: DesiredStack, headers: Mapping[str, Headers], options: 
         for name in [spec["Name"]]
     ]
     paused = (spec for spec in desired.services if (spec.get("UpdateConfig") or {}).get("FailureAction") == "pause")
-    return {
+    request = {
         "Services": services,
         "Networks": desired.networks,
         "Secrets": desired.files["secret"],
@@ -128,6 +139,11 @@ def _release_of(desired: DesiredStack, headers: Mapping[str, Headers], options: 
         "KeepPaused": [spec["Name"] for spec in paused],
         **settings_of(options),
     }
+    if options.has_plans:
+        request["MayStopFirst"] = without_order(desired.source, desired.name)
+    if options.stores_inputs:
+        request["Inputs"] = desired.source.inputs
+    return request
 
 
 def _source_of(folder: Path, options: DeployOptions) -> Mapping[str, object]:
@@ -158,21 +174,24 @@ def submit(
     reporter: Reporter,
     is_dry_run: bool = False,
     intent: str = "dry-run",
+    compresses: bool = False,
 ) -> api.ReleaseResult:
     """Send the request to the stack's `call`, and return the response. Repeat it across restarts of managers.
 
     The leader recognizes a repeated request by its id, and so does not carry it out twice. `intent` names a refused dry
     run in the audit trail.
     """
-    request = {**request, "RequestID": secrets.token_hex(16)}
-    query = {"dryRun": True, "intent": intent} if is_dry_run else None
-    advice = f"`pyswarm stack releases {stack}` shows whether the release was stored."
-    if is_dry_run:
-        advice = NOTHING_CHANGED
     path = ApiPath[api.ReleaseResult](path_of(stack, call))
-    effect = Effect.READ if is_dry_run else Effect.GUARDED_CHANGE
-    response = across_restarts(lambda: client.post(path, request, query, effect=effect), advice, reporter.warn)
-    for warning in () if is_dry_run else response.get("Warnings") or ():  # `plan` has its own notes
+    headers = COMPRESSED if compresses else None
+    if is_dry_run:  # `plan` has its own notes in place of the warnings
+        read = _dry_run(path, request, intent)._replace(headers=headers)
+        return across_restarts(lambda: client.ask(read), NOTHING_CHANGED, reporter.warn)
+    request = {**request, "RequestID": secrets.token_hex(16)}
+    advice = f"`pyswarm stack releases {stack}` shows whether the release was stored."
+    response = across_restarts(
+        lambda: client.post(path, request, headers=headers, effect=Effect.GUARDED_CHANGE), advice, reporter.warn
+    )
+    for warning in response.get("Warnings") or ():
         reporter.warn_once(warning)
     return response
 

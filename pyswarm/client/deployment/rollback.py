@@ -12,7 +12,6 @@ from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.release_waiting import ReleaseFailed, ReleaseWait
 from pyswarm.client.deployment.releases import (
     NOTHING_CHANGED,
-    REGISTRY_AUTH,
     path_of,
     require_releases,
     settings_of,
@@ -34,6 +33,7 @@ from pyswarm.client.retry import across_restarts
 from pyswarm.client.texts.plans import Plans, plan_lines
 from pyswarm.client.texts.releases import changed_services, ending, heading
 from pyswarm.common import api
+from pyswarm.common.batch import REGISTRY_AUTH
 
 
 def roll_back_stack(

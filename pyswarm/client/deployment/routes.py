@@ -6,7 +6,7 @@ from core.settings.routes import route_fields, valid_routes
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.errors import unless_not_found
-from pyswarm.client.failover import Effect
+from pyswarm.client.reads import Read
 from pyswarm.common import api
 
 
@@ -21,13 +21,19 @@ def check_routes(
 
     `removed` has the names of the services that the change removes.
     """
+    for read in route_reads(specs, removed, secrets):
+        unless_not_found(client.ask, read)  # `check_known_fields` refuses earlier daemons
+
+
+def route_reads(
+    specs: Sequence[api.ServiceSpec], removed: Sequence[str], secrets: Sequence[api.SecretSpec]
+) -> list[Read[object]]:
+    """Return the request of `check_routes`; none if the specs have no routes."""
     if not any(route_fields(spec.get("Labels") or {}) for spec in specs):
-        return
+        return []
     used = {name for spec in specs for route in valid_routes(spec.get("Labels") or {}) for name in route.all_secrets}
     body = {"Services": specs, "Removed": removed, "Secrets": [item for item in secrets if item["Name"] in used]}
-    unless_not_found(
-        lambda: client.post("/pyswarm/routes/check", body, effect=Effect.READ)
-    )  # `check_known_fields` refuses earlier daemons
+    return [Read("/pyswarm/routes/check", body=body)]
 
 
 def removed_routes(current: Iterable[api.ServiceSpec], desired: Iterable[api.ServiceSpec]) -> dict[str, str]:

@@ -12,6 +12,7 @@ from pyswarm.client.errors import ApiError
 from pyswarm.client.failover import Effect
 from pyswarm.client.hazards import check_change
 from pyswarm.client.inputs.families import WORKLOADS
+from pyswarm.client.reads import Read
 from pyswarm.common import api
 from pyswarm.common.json_objects import content_of
 
@@ -64,10 +65,14 @@ def _values(value: object, keys: Sequence[str]) -> list[object]:
 
 def check_services(client: Client, specs: Sequence[api.ServiceSpec], reporter: Reporter) -> None:
     """Let a manager check the specs, and report its warnings. Raises InvalidArgument for an invalid spec."""
-    path = ApiPath[api.Warnings | None]("/pyswarm/services/check")  # daemons of earlier versions send no body
-    response = client.post(path, specs, effect=Effect.READ)
+    response = client.ask(check_read(specs))
     for warning in (response or {}).get("Warnings") or ():
         reporter.warn_once(f"WARNING: {warning}")
+
+
+def check_read(specs: Sequence[api.ServiceSpec]) -> Read[api.Warnings | None]:
+    """Return the request that checks the specs. Daemons of earlier versions respond without a body."""
+    return Read("/pyswarm/services/check", body=specs)
 
 
 def check_update(

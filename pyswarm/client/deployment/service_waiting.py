@@ -6,13 +6,14 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple, Protocol
 
-from pyswarm.client.connection import ApiPath, Client, path_to
+from pyswarm.client.connection import Client, path_to
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.statuses import with_statuses
 from pyswarm.client.errors import OperationFailed, unless_not_found
 from pyswarm.client.lookups import sidecars_of
 from pyswarm.client.progress.report import STATES, VERIFY, WARNING, Line, Report
 from pyswarm.client.progress.verification import FAILURE_TIMEOUT, Verification, url_lines
+from pyswarm.client.reads import Read
 from pyswarm.client.retry import INTERVAL, across_restarts
 from pyswarm.client.texts.findings import VOLUME, attention, findings_of, labelled
 from pyswarm.client.texts.workloads import schedule_line
@@ -141,8 +142,11 @@ def wait_until_done(
 
 def read_findings(client: Client, service: str) -> list[api.Finding]:
     """Return the findings about a service; none if it was removed, or if the daemon has an earlier version."""
-    path = ApiPath[api.Findings](path_to("/pyswarm/services", service) + "/findings")
-    return findings_of(unless_not_found(lambda: client.get(path)))
+    return findings_of(unless_not_found(client.ask, findings_read(service)))
+
+
+def findings_read(service: str) -> Read[api.Findings]:
+    return Read(path_to("/pyswarm/services", service) + "/findings")
 
 
 def _conclude(reference: str, report: Report, verification: Verification, reporter: Reporter) -> None:

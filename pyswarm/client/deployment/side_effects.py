@@ -6,7 +6,7 @@ from itertools import starmap
 
 from core.settings.hazards import HazardCode
 from core.settings.releases import Outcome
-from pyswarm.client.connection import ApiPath, Client, files_path, path_to
+from pyswarm.client.connection import Client, files_path, path_to
 from pyswarm.client.deployment.desired import DesiredStack, with_placeholder_ids
 from pyswarm.client.deployment.mount_hints import hint_about_edits, mounted_in_place
 from pyswarm.client.deployment.options import DeployOptions
@@ -18,9 +18,9 @@ from pyswarm.client.deployment.outages import (
     outages_of_networks,
 )
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.failover import Effect
-from pyswarm.client.hazards import hazards_of, report
+from pyswarm.client.hazards import hazards_of, hazards_read, report
 from pyswarm.client.lookups import filters_for, network_names, specs_of
+from pyswarm.client.reads import Read
 from pyswarm.client.stopping import is_job
 from pyswarm.client.texts.plans import MAY_BE_KILLED, Plans, plans_of, runs_twice
 from pyswarm.client.workloads import main_of
@@ -53,6 +53,8 @@ def warn_of_deployment(
     """Warn of all side effects, and also of the unnamed volumes of `others`."""
     specs = {spec["Name"]: spec for spec in (*desired.services, *desired.left_alone)}
     may_change = bool(existing) and (plans is None or bool(plans))
+    if plans is None and existing:
+        client.prefetch([Read("/networks"), *compare_reads(desired)])
     networks = network_names(client) if may_change else {}
     if plans is None:
         replaced = _restarted(client, desired, existing, networks)
@@ -88,8 +90,15 @@ def _restarted(
 
 def compare(client: Client, noun: str, body: api.SecretSpec) -> api.Comparison:
     """Compare the data of `body` with the cluster's secret or config. Daemons of version 0.3.0 return no `ID`."""
-    path = path_to(files_path(noun), body["Name"])
-    return client.post(ApiPath[api.Comparison](f"/pyswarm{path}/compare"), {"Data": body["Data"]}, effect=Effect.READ)
+    return client.ask(_compare_read(noun, body))
+
+
+def compare_reads(desired: DesiredStack) -> list[Read[api.Comparison]]:
+    return [_compare_read(noun, body) for noun in NOUNS for body in desired.files[noun]]
+
+
+def _compare_read(noun: str, body: api.SecretSpec) -> Read[api.Comparison]:
+    return Read(f"/pyswarm{path_to(files_path(noun), body['Name'])}/compare", body={"Data": body["Data"]})
 
 
 def announce(
@@ -123,15 +132,27 @@ def warn_of_data(
     client: Client, specs: Sequence[api.ServiceSpec], plans: Plans | None, unannounced: Unannounced, reporter: Reporter
 ) -> None:
     """Warn of the unnamed volumes of the services, and of the `unannounced` hazards of their restarts."""
+    proposal = _restart_proposal(specs, plans)
+    for hazard in hazards_of(client, proposal) if proposal else ():
+        if hazard["Code"] == HazardCode.UNNAMED_VOLUME or (hazard["Code"], hazard["Service"]) in unannounced:
+            report([hazard], reporter.warn_once)
+
+
+def unnamed_volume_reads(specs: Sequence[api.ServiceSpec], options: DeployOptions) -> list[Read[object]]:
+    """Return the request with which `warn_of_deployment` asks about its `others`, if no service changes."""
+    proposal = _restart_proposal(specs, {} if options.has_plans else None)
+    return [hazards_read(proposal)] if proposal else []
+
+
+def _restart_proposal(specs: Sequence[api.ServiceSpec], plans: Plans | None) -> api.Proposal | None:
+    """Return None if there are only jobs."""
     checked = {spec["Name"]: spec for spec in specs if not is_job(spec)}
     if not checked:
-        return
+        return None
     proposal: api.Proposal = {"Services": with_placeholder_ids(list(checked.values())), "Restarted": list(checked)}
     if plans is not None:
         proposal["Overlapping"] = [name for name, plan in plans.items() if runs_twice(plan)]
-    for hazard in hazards_of(client, proposal):
-        if hazard["Code"] == HazardCode.UNNAMED_VOLUME or (hazard["Code"], hazard["Service"]) in unannounced:
-            report([hazard], reporter.warn_once)
+    return proposal
 
 
 def warn_of_moves(current: Specs, desired: Specs, networks: Mapping[str, str], reporter: Reporter) -> None:

@@ -5,9 +5,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 from core.settings.labels import IMAGE
 from pyswarm.client.connection import Client
-from pyswarm.client.deployment.images import is_never_pulled, pin_image
+from pyswarm.client.deployment.images import is_never_pulled, pin_image, registry_path
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.reads import Read
 from pyswarm.client.registry_auth import headers_to_store
 from pyswarm.common import api
 
@@ -53,6 +54,7 @@ def prepare_services(
             continue
         if mode == "always" or not (keep(service) or mode == "never"):
             users.setdefault(image_of(service), []).append(service)
+    client.prefetch(Read(registry_path(image), headers=headers[image]) for image in users)
     with ThreadPoolExecutor(_LOOKUPS_AT_ONCE) as threads:
         found = list(threads.map(read, users))
     for image, (template, warning) in zip(users, found, strict=True):

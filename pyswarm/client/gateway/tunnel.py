@@ -14,7 +14,7 @@ from pyswarm.client.gateway.dialer import Dialer, LoggedIn
 from pyswarm.client.ssh.address import SshAddress
 from pyswarm.client.ssh.session import private_folder
 from pyswarm.client.time_limit import PROBE_INTERVAL, SILENCE, TimeLimit
-from pyswarm.client.unix_http import UnixConnection, take_reusable
+from pyswarm.client.unix_http import Greeting, UnixConnection, take_reusable
 from pyswarm.common import api
 from pyswarm.common.gateway import join, refuse
 
@@ -67,6 +67,12 @@ class GatewayTunnel:
     def login(self) -> api.Login:
         self.open()
         return self._login
+
+    @property
+    def greeting(self) -> Greeting | None:
+        """What the login has said about the daemon. Daemons up to version 0.6.0 say nothing."""
+        level = self.login.get("FeatureLevel")
+        return None if level is None else Greeting("pyswarm", level)
 
     def open(self) -> str:
         """Log in if necessary, and return the local socket's path. Raises CannotConnect and Unauthenticated."""

@@ -27,7 +27,7 @@ from pyswarm.client.ssh.session import (
 )
 from pyswarm.client.ssh.watchdog import Watchdog
 from pyswarm.client.time_limit import TimeLimit
-from pyswarm.client.unix_http import UnixConnection, take_reusable
+from pyswarm.client.unix_http import Greeting, UnixConnection, take_reusable
 
 FAILOVER_TIMEOUT = 5
 """Seconds that a host may take for each step of a connection, if there are other hosts to try."""
@@ -55,6 +55,8 @@ class Tunnel:
         self.can_fail_over = len(addresses) > 1
         self.switches = 0
         """How often the tunnel has gone on with another address."""
+        self.greeting: Greeting | None = None
+        """The daemon's response to the ping of the present login, if that has reached it."""
         self.limit = TimeLimit()
         self._order = list(addresses)
         """Lost daemons come last."""
@@ -216,7 +218,7 @@ class Tunnel:
         """Return False if the connection is refused. Raise NoResponse after `timeout` seconds."""
         connection = UnixConnection(path)
         try:
-            connection.ping(timeout)
+            self.greeting = connection.ping(timeout)
         except TimeoutError:
             raise no_response(address, timeout) from None
         except (OSError, http.client.HTTPException):
@@ -243,6 +245,7 @@ class Tunnel:
                 part.close()
         self._in_use.clear()
         self._idle = []
+        self.greeting = None
         self._watchdog = None
         self._dialer = None
         self._session = None

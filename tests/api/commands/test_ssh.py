@@ -30,6 +30,7 @@ from tests.support.commands.pyswarm_cli import on_a_terminal
 from tests.support.fakes.fake_node import FakeNode
 from tests.support.lab.cluster import PYSWARM, ignoring_errors
 from tests.support.ports import free_port
+from tests.support.servers.counting_relay import calls_in, counting
 from tests.support.servers.cutting_relay import CuttingRelay
 from tests.support.system.ssh import GROUP, MEMBER, OTHER_USER, PASSWORD, Laptop
 from tests.support.waiting import eventually, wait_for
@@ -103,6 +104,13 @@ async def test_member_of_the_group_deploys_with_one_login_and_others_are_refused
     assert refused.exit == 1
     assert refused.stderr.startswith(f"cannot use the daemon on {OTHER_USER}@m1: permission denied")
     assert f"`usermod -aG {GROUP} {OTHER_USER}`" in refused.stderr
+
+
+async def test_ping_of_the_login_is_the_only_one(hosts, folder):
+    m1 = await hosts.add("m1")
+    async with counting(folder / "m1.sock", folder / "far.sock") as trips:
+        listed = await hosts.run("-H", m1.replace("m1.sock", "far.sock"), "service", "ls")
+    assert (listed.exit, calls_in(trips)) == (0, ["GET /_ping", "GET /services"])
 
 
 async def test_suggested_commands_repeat_the_flag_that_selects_the_cluster(hosts, tmp_path):

@@ -26,11 +26,11 @@ class Interrupted(Client):
         super().__init__(f"unix://{path}")
         self.seen: set[str] = set()
 
-    def get(self, path, *arguments, **named):
+    def _call(self, method, path, *arguments):
         if path not in self.seen:
             self.seen.add(path)
             raise CannotConnect("the daemon restarts")
-        return super().get(path, *arguments, **named)
+        return super()._call(method, path, *arguments)
 
 
 async def test_deploy_says_that_it_waits_for_the_daemon_and_then_succeeds(node, cluster, socket_path, tmp_path):

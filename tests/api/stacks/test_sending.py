@@ -17,7 +17,7 @@ from manager.state.store import Transaction
 from pyswarm.cli.output.progress import Console
 from pyswarm.client.compose.load import load
 from pyswarm.client.connection import Client
-from pyswarm.client.deployment.deploy import deploy_stack
+from pyswarm.client.deployment.deploy import deploy_stack, prepare_deployment
 from pyswarm.client.deployment.desired import DesiredStack, desired_stack
 from pyswarm.client.deployment.direct.sending import send_services
 from pyswarm.client.deployment.options import DeployOptions
@@ -244,9 +244,9 @@ async def test_another_front_end_gets_all_messages_of_a_stacks_life(cluster: Mem
         return desired_stack(client, load(["-"], {}, file, (), True), "shop", options, reporter)
 
     def run() -> list[str]:
-        deploy_stack(client, with_replicas(1), options, reporter)
+        deploy_stack(client, prepare_deployment(client, with_replicas(1), options, reporter), options, reporter)
         planned = plan_stack(client, with_replicas(2), options, reporter)
-        deploy_stack(client, with_replicas(2), options, reporter)
+        deploy_stack(client, prepare_deployment(client, with_replicas(2), options, reporter), options, reporter)
         roll_back_stack(client, "shop", options, reporter)
         assert remove_stack(client, "shop", reporter, wait=False) == []
         return planned

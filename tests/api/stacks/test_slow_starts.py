@@ -11,7 +11,7 @@ from proto.streams_pb2 import ContainerFacts
 from pyswarm.cli.output.progress import PlainLines
 from pyswarm.client.compose.load import load
 from pyswarm.client.connection import Client
-from pyswarm.client.deployment.deploy import deploy_stack
+from pyswarm.client.deployment.deploy import deploy_stack, prepare_deployment
 from pyswarm.client.deployment.desired import desired_stack
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.releases import with_cluster_settings
@@ -73,7 +73,8 @@ async def deploy_slowly(world: Breakage, client: Client, version: int) -> list[s
         options = DeployOptions(resolve_image="never", wait=True, policy="safe")
         options = with_cluster_settings(client, options, reporter)
         files = load(["-"], {}, SHOP % version, (), True)
-        deploy_stack(client, desired_stack(client, files, "shop", options, reporter), options, reporter)
+        desired = desired_stack(client, files, "shop", options, reporter)
+        deploy_stack(client, prepare_deployment(client, desired, options, reporter), options, reporter)
 
     async def printed(text: str) -> None:
         await eventually(f"the command prints {text!r}", lambda: any(text in line for line in lines))

@@ -3,6 +3,7 @@
 import json
 import sys
 import threading
+import zlib
 from base64 import urlsafe_b64decode
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -49,7 +50,7 @@ class RecordingDaemon(ThreadingMixIn, UnixStreamServer):
         """Return the requests that change something since the last call."""
         requests, self.requests = self.requests, []
         sent = [request for request in requests if request.method not in ("GET", "HEAD")]
-        return [request for request in sent if request.path != "/pyswarm/hazards"]
+        return [request for request in sent if request.path not in ("/pyswarm/hazards", "/pyswarm/batch")]
 
 
 @contextmanager
@@ -79,6 +80,8 @@ class _Handler(BaseHTTPRequestHandler):
         target = urlsplit(self.path)
         path = target.path.removeprefix(f"/v{API_VERSION}").removeprefix("/v1.44")
         data = self._body()
+        if self.headers.get("Content-Encoding") == "deflate":
+            data = zlib.decompress(data)
         request = Request(
             self.command,
             path,

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 from core.docker.images import CLUSTER_REGISTRY, cluster_reference, split_reference
 from core.errors import PyswarmError
@@ -22,7 +23,7 @@ from pyswarm.client.errors import OperationFailed, TimedOut
 from pyswarm.client.formatting import tagged_image_name
 from pyswarm.client.images.dockerfile import base_images
 from pyswarm.client.images.inputs import Inputs
-from pyswarm.client.images.upload import IMAGES, check_daemon, report_deletions, waiting_for_copies
+from pyswarm.client.images.upload import IMAGES, check_daemon, copy_progress, report_deletions, waiting_for_copies
 from pyswarm.client.lookups import services_by_name
 from pyswarm.client.retry import is_temporary
 from pyswarm.common import api
@@ -123,7 +124,9 @@ class StackBuilds:
                 report_deletions(self._client.post(ApiPath[api.PushedImage](IMAGES), body), self._reporter.warn_once)
             _set_image(service, reference)
 
-        with waiting_for_copies("image", self._reporter.start_progress()), ThreadPoolExecutor() as threads:
+        first_name, _, _ = split_reference(job.services[0]["Labels"][IMAGE])
+        details = partial(copy_progress, self._client, first_name, digest)
+        with waiting_for_copies("image", self._reporter.start_progress(), details), ThreadPoolExecutor() as threads:
             list(threads.map(store, job.services))
 
 

@@ -30,7 +30,8 @@ async def probe(credentials: Credentials, peer: Peer) -> None:
             reason = error.details() or error.code().name.lower()
             raise FailedPrecondition(
                 f"the leader cannot reach manager {peer.node_id} at {peer.addr}: {reason}; "
-                f"open that port, or advertise an address that the other managers can reach"
+                "open that port, or advertise an address that the other managers can reach. A node behind a NAT can "
+                "only be a worker: join it as one, or run `pyswarm node demote`"
             ) from None
 
 

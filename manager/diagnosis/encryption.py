@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 
 from core.model.node_addresses import is_public
-from core.model.tunnels import ENCRYPT_COMMAND, PLAIN_IN_PUBLIC, ConversionStage
-from manager.queries.encryption import conversion_stage, is_convertible
+from core.model.tunnels import ENCRYPT_COMMAND, PLAIN_IN_PUBLIC
+from manager.queries.encryption import is_convertible
 from manager.queries.finding import CLUSTER, Code, Finding, Severity
 from manager.queries.node_addresses import data_path_of
 from manager.state.store import View
@@ -19,11 +19,12 @@ def plain_in_public(view: View) -> Iterator[Finding]:
 
 def of_conversion(view: View) -> Iterator[Finding]:
     conversion = view.cluster.conversion if view.cluster is not None else None
-    if conversion is not None and conversion.awaited and conversion_stage(view) is not ConversionStage.CHECKING:
+    if conversion is not None and conversion.awaited:
         yield Finding(
             Code.ENCRYPTION,
             Severity.WARNING,
             f"the encryption of the networks waits for {', '.join(conversion.awaited)}, and plain packets may pass",
-            "repair these nodes, or remove them with `pyswarm node rm`",
+            "repair these nodes, or remove them with `pyswarm node rm`. To follow it",
+            command=ENCRYPT_COMMAND,
             subject=CLUSTER,
         )

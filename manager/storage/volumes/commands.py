@@ -81,6 +81,17 @@ def _check_home_is_off(view: View, volume: Volume, command: VolumeCommand) -> No
         )
 
 
+def _check_is_not_repeated(view: View, volume: Volume, command: VolumeCommand) -> None:
+    """Refuse a second restore after the loss of a home. It would replace what the tasks have written since."""
+    last, home = volume.transfer, view.node(volume.node_id)
+    has_recovered = last is not None and last.node_is_off and last.step is TransferStep.DONE
+    if command.node_is_off and has_recovered and home is not None and home.status.state is not NodeState.DOWN:
+        raise FailedPrecondition(
+            f"volume {volume.spec.name} has been restored already, and its home {volume.hostname} is up. To replace "
+            "its present data anyway, leave out --node-is-off"
+        )
+
+
 def _check_can_be_set_aside(view: View, volume: Volume, node: Node | None) -> None:
     """Refuse while a task that nothing stops uses the node's data. New tasks would wait for its end for ever."""
     if node is not None and (reason := next(transfers.other_users(view, volume, node), "")):
@@ -316,6 +327,7 @@ def _restore(tx: Transaction, request: _Request) -> None:
     for each in (volume, *others):
         _check_members_are_stopped(tx, each)
         _check_home_is_off(tx, each, command)
+        _check_is_not_repeated(tx, each, command)
     if wanted is None and volume.node_id and advice.obstacle_of(tx, volume) in ("", advice.LOST):
         wanted = tx.node(volume.node_id)
     feature = RSYNC if snapshot == STANDBY else RESTIC

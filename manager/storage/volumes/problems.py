@@ -164,7 +164,11 @@ def _on_left(view: View, volume: Volume) -> str:
 
 
 def of_runs(subject: str, runs: VolumeRuns, plan: Plan, now: int) -> Iterator[str]:
-    newest = f"the last good one is of {advice.time_of(runs.data_at)}" if runs.data_at else "its present data has none"
+    newest = (
+        f"the last good one is of {advice.time_of(runs.data_at)}"
+        if runs.data_at
+        else "there is no good one of the present data"
+    )
     if runs.error:
         yield f"{subject} has failed ({newest}): {runs.error}" + ". The next attempt is running" * bool(runs.run_id)
     elif is_overdue(runs, plan, now):

@@ -13,7 +13,8 @@ advertise_option = click.option(
     "--advertise-addr",
     default="",
     metavar="ADDR|IFACE[:PORT]",
-    help="The address that other nodes connect to (default: the address of the only network interface).",
+    help="The address that other nodes connect to (default: the address of the only network interface, or "
+    "else the one that reaches the manager, or that SSH has used).",
 )
 listen_option = click.option(
     "--listen-addr",

@@ -95,6 +95,16 @@ def promote(client: Client, references: tuple[str, ...]) -> None:
     for reference in references:
         if set_role(client, reference, "manager"):
             click.echo(f"Node {reference} promoted to a manager in the swarm.")
+            _warn_of_nat(client, reference)
+
+
+def _warn_of_nat(client: Client, reference: str) -> None:
+    node = client.get(path_to("/nodes", reference))
+    if node.get("NatAddress") not in (None, node["Status"].get("Addr")):
+        print_once(
+            f"WARNING: {reference} is behind a NAT. It becomes a manager only if the others reach it at "
+            f"{node['Status'].get('Addr')}. Otherwise, run `pyswarm node demote {reference}`"
+        )
 
 
 @command("demote", "Demote one or more managers to worker.")

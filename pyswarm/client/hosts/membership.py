@@ -51,6 +51,7 @@ class NewNode:
             require_package(self._shell, self._package)
             if not is_forced:
                 self._report("is a manager already, so nothing was changed")
+                self._report(f"advertises {swarm.get('NodeAddr')}; `pyswarm reconnect` there changes that")
                 return False
         given = flags(self._shell.swarm() or {})
         self._report("creating the cluster")
@@ -63,6 +64,7 @@ class NewNode:
             self._shell.output(*command, "--advertise-addr", own)
         swarm = self._shell.swarm() or {}
         Contexts().remember_login(swarm["NodeID"], self.address)
+        self._report(f"advertises {swarm.get('NodeAddr')} to the other nodes")
         self._note_private_address(swarm.get("NodeAddr", ""))
         return True
 

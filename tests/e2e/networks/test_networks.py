@@ -27,8 +27,9 @@ NAMES = ("db", "tasks.db", "round")
 """`db` resolves to a virtual IP, the other names to the addresses of tasks."""
 
 _STATE = (
-    "ip -brief link | awk '{ print $1, $2 }'; ip route show table all | grep -v fe80; bridge fdb show | grep dst; "
-    "ip rule; ip neigh show nud permanent; nft --stateless list ruleset | sed '/set starting/,/}$/d'; docker network ls"
+    "ip -brief link | awk '{ sub(/@.*/, x, $1); print $1, $2 }'; ip route show table all | grep -v fe80; "
+    "bridge fdb show | grep dst; ip rule; "
+    "ip neigh show nud permanent; nft --stateless list ruleset | sed '/set starting/,/}$/d'; docker network ls"
 )
 _ELEMENTS = re.compile(r"elements = \{([^}]*)\}")
 _REMAINS = """
@@ -245,7 +246,7 @@ def test_all_processors_handle_packets_between_nodes(back: Cluster) -> None:
 def test_removed_links_and_rules_are_restored(back: Cluster) -> None:
     host = back.host("w1")
     before = state(host)
-    device = next(line.split()[0].partition("@")[0] for line in before if line.startswith("pvx"))
+    device = next(line.split()[0] for line in before if line.startswith("pvx"))
     host.run("nft", "delete", "table", "inet", "pyswarm")
     host.run("ip", "link", "delete", device)
     wait_for("the host has all links and rules again", lambda: not state(host) ^ before)

@@ -102,6 +102,7 @@ def test_guide_works_as_written(cluster: Cluster, reader: Reader) -> None:
     def lose_server() -> None:
         visitors.end()
         cluster.host("w1").poweroff()
+        reader.repeat("pyswarm node ls | grep 'w1 .*Down'")
 
     events = {
         "2. Add the server at home": lambda: reader.follow("first-application", {}, sections=("2.", "3.")),

@@ -66,15 +66,16 @@ def far_nodes(links: Mapping[NetworkPeer, Link], reported: Mapping[str, int]) ->
 
 
 def _closed_paths(links: Mapping[NetworkPeer, Link], own: OwnEnd) -> Iterator[NodeReport]:
-    # A node behind a NAT reports its paths itself.
-    blocked = [peer for peer, link in links.items() if link.is_closed and (own.is_behind_nat or not peer.is_behind_nat)]
-    if not blocked or (own.is_encrypted and len(blocked) < len(links)):
+    closed = [peer for peer, link in links.items() if link.is_closed]
+    ids = _ids_unless_all(closed, links)
+    if not closed or (own.is_encrypted and ids):
         return  # the check of the tunnel's handshakes reports single paths
     if own.is_behind_nat:
-        message = _behind_nat(blocked, own)
-        yield NodeReport(ReportCode.DATA_PATH, message, _ids_unless_all(blocked, links))
-    else:
-        yield from _closed_ports(links, blocked, own.hostname, own.port)
+        yield NodeReport(ReportCode.DATA_PATH, _behind_nat(closed, own), ids)
+        return
+    without_nat = {peer: links[peer] for peer in closed if not peer.is_behind_nat}  # the others report their NATs
+    for message in _closed_ports(without_nat, own):
+        yield NodeReport(ReportCode.DATA_PATH, message, ids)
 
 
 def _behind_nat(blocked: Collection[NetworkPeer], own: OwnEnd) -> str:
@@ -88,19 +89,16 @@ def _behind_nat(blocked: Collection[NetworkPeer], own: OwnEnd) -> str:
     return f"{own.hostname} is behind a NAT, and networks and published ports fail with {_names(blocked)}: {remedy}"
 
 
-def _closed_ports(
-    links: Mapping[NetworkPeer, Link], blocked: Collection[NetworkPeer], hostname: str, port: int
-) -> Iterator[NodeReport]:
-    senders = _names(peer for peer in blocked if not links[peer].receives)
-    receivers = _names(peer for peer in blocked if links[peer].receives)
-    for source, target in ((senders, hostname), (hostname, receivers)):
+def _closed_ports(closed: Mapping[NetworkPeer, Link], own: OwnEnd) -> Iterator[str]:
+    senders = _names(peer for peer, link in closed.items() if not link.receives)
+    receivers = _names(peer for peer, link in closed.items() if link.receives)
+    for source, target in ((senders, own.hostname), (own.hostname, receivers)):
         if source and target:
-            message = (
-                f"packets from {source} do not reach UDP port {port} of {target}, so networks and published ports fail "
-                "between these nodes: open this port between all nodes, in the provider's firewall (security group) "
-                "and on the hosts"
+            yield (
+                f"packets from {source} do not reach UDP port {own.port} of {target}, so networks and published ports "
+                "fail between these nodes: open this port between all nodes, in the provider's firewall (security "
+                "group) and on the hosts"
             )
-            yield NodeReport(ReportCode.DATA_PATH, message, _ids_unless_all(blocked, links))
 
 
 def _lost_large_packets(links: Mapping[NetworkPeer, Link], hostname: str, mtu: int) -> Iterator[NodeReport]:

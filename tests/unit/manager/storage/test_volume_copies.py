@@ -251,6 +251,8 @@ def test_standby_copy_is_promoted_by_hand(cluster):
     cluster.follow()
     assert cluster.only_task(db).node_id == place
     assert cluster.volume().standby.place not in ("", home, place)
+    with pytest.raises(FailedPrecondition, match="has been restored already"):
+        cluster.command(VolumeAction.RESTORE, snapshot="standby", node_is_off=True)
 
 
 def test_advice_on_a_lost_home_names_the_copy_that_a_move_left(cluster):

@@ -131,6 +131,9 @@ def test_encrypted_paths_are_reported_only_if_all_are_closed() -> None:
 def test_only_the_node_behind_a_nat_reports_its_paths() -> None:
     closed, at_home = after(Link(), FIRST_TIMEOUT), replace(M2, is_behind_nat=True)
     assert judge({at_home: closed}, OWN).problems == judge({at_home: closed}, ENCRYPTED).problems == ()
+    (problem,) = judge({at_home: closed, M1: closed}, ENCRYPTED).problems
+    assert problem.message.startswith("packets from m1 (10.0.0.1) do not reach UDP port 7948 of w1")
+    assert problem.ids == ()
     for own, partner, remedy in (
         (OWN, M1, "pyswarm update --encrypt-networks"),
         (ENCRYPTED, M1, "open UDP port 7948 on these nodes"),

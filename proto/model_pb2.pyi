@@ -2929,6 +2929,7 @@ class TaskStatus(_message.Message):
     HAS_ROOM_FOR_SPARE_FIELD_NUMBER: _builtins.int
     EVICTED_MEMORY_FIELD_NUMBER: _builtins.int
     IS_HOST_OOM_FIELD_NUMBER: _builtins.int
+    FETCHED_AT_FIELD_NUMBER: _builtins.int
     timestamp: _builtins.int
     state: _builtins.int
     message: _builtins.str
@@ -2942,6 +2943,7 @@ class TaskStatus(_message.Message):
     has_room_for_spare: _builtins.bool
     evicted_memory: _builtins.int
     is_host_oom: _builtins.bool
+    fetched_at: _builtins.int
     @_builtins.property
     def container(self) -> Global___ContainerStatus: ...
     @_builtins.property
@@ -2967,10 +2969,11 @@ class TaskStatus(_message.Message):
         has_room_for_spare: _builtins.bool = ...,
         evicted_memory: _builtins.int = ...,
         is_host_oom: _builtins.bool = ...,
+        fetched_at: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "readiness", b"readiness"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "err", b"err", "evicted_memory", b"evicted_memory", "has_pool", b"has_pool", "has_room_for_spare", b"has_room_for_spare", "has_written", b"has_written", "is_converting", b"is_converting", "is_host_oom", b"is_host_oom", "message", b"message", "ports", b"ports", "readiness", b"readiness", "shortage", b"shortage", "start_failed", b"start_failed", "started_at", b"started_at", "state", b"state", "timestamp", b"timestamp"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "err", b"err", "evicted_memory", b"evicted_memory", "fetched_at", b"fetched_at", "has_pool", b"has_pool", "has_room_for_spare", b"has_room_for_spare", "has_written", b"has_written", "is_converting", b"is_converting", "is_host_oom", b"is_host_oom", "message", b"message", "ports", b"ports", "readiness", b"readiness", "shortage", b"shortage", "start_failed", b"start_failed", "started_at", b"started_at", "state", b"state", "timestamp", b"timestamp"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -5828,11 +5831,9 @@ class Image(_message.Message):
     PUSHED_AT_FIELD_NUMBER: _builtins.int
     HOLDERS_FIELD_NUMBER: _builtins.int
     KEY_FIELD_NUMBER: _builtins.int
-    FETCHED_AT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     pushed_at: _builtins.int
     key: _builtins.bytes
-    fetched_at: _builtins.int
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -5851,11 +5852,10 @@ class Image(_message.Message):
         pushed_at: _builtins.int = ...,
         holders: _abc.Iterable[Global___ImageHolder] | None = ...,
         key: _builtins.bytes = ...,
-        fetched_at: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["fetched_at", b"fetched_at", "holders", b"holders", "id", b"id", "key", b"key", "meta", b"meta", "pushed_at", b"pushed_at", "spec", b"spec", "tags", b"tags"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["holders", b"holders", "id", b"id", "key", b"key", "meta", b"meta", "pushed_at", b"pushed_at", "spec", b"spec", "tags", b"tags"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -6063,53 +6063,27 @@ class ImageStatus(_message.Message):
 Global___ImageStatus: _TypeAlias = ImageStatus  # noqa: Y015
 
 @_typing.final
-class ImageFetch(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    IMAGE_ID_FIELD_NUMBER: _builtins.int
-    STORED_FIELD_NUMBER: _builtins.int
-    image_id: _builtins.str
-    stored: _builtins.int
-    def __init__(
-        self,
-        *,
-        image_id: _builtins.str = ...,
-        stored: _builtins.int = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["image_id", b"image_id", "stored", b"stored"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___ImageFetch: _TypeAlias = ImageFetch  # noqa: Y015
-
-@_typing.final
 class NodeImages(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     IMAGES_FIELD_NUMBER: _builtins.int
     IN_ENGINE_FIELD_NUMBER: _builtins.int
     CLEAN_UP_FIELD_NUMBER: _builtins.int
-    SLOW_FETCHES_FIELD_NUMBER: _builtins.int
     clean_up: _builtins.int
     @_builtins.property
     def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___ImageStatus]: ...
     @_builtins.property
     def in_engine(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
-    @_builtins.property
-    def slow_fetches(self) -> _containers.RepeatedCompositeFieldContainer[Global___ImageFetch]: ...
     def __init__(
         self,
         *,
         images: _abc.Iterable[Global___ImageStatus] | None = ...,
         in_engine: _abc.Iterable[_builtins.str] | None = ...,
         clean_up: _builtins.int = ...,
-        slow_fetches: _abc.Iterable[Global___ImageFetch] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["clean_up", b"clean_up", "images", b"images", "in_engine", b"in_engine", "slow_fetches", b"slow_fetches"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["clean_up", b"clean_up", "images", b"images", "in_engine", b"in_engine"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -524,6 +524,7 @@ class ContainerFacts(_message.Message):
     HEALTH_TEST_FIELD_NUMBER: _builtins.int
     FAILED_CHECKS_FIELD_NUMBER: _builtins.int
     LAST_CHECK_FIELD_NUMBER: _builtins.int
+    DOWNLOAD_FIELD_NUMBER: _builtins.int
     RUN_TIME_FIELD_NUMBER: _builtins.int
     HAS_SOCKETS_FIELD_NUMBER: _builtins.int
     SOCKETS_FIELD_NUMBER: _builtins.int
@@ -545,6 +546,10 @@ class ContainerFacts(_message.Message):
     @_builtins.property
     def last_check(self) -> Global___HealthResult: ...
     @_builtins.property
+    def download(self) -> Global___ImageProgress:
+        """set while the node pulls or fetches the task's images"""
+
+    @_builtins.property
     def sockets(self) -> _containers.RepeatedCompositeFieldContainer[Global___ListeningSocket]: ...
     def __init__(
         self,
@@ -554,13 +559,14 @@ class ContainerFacts(_message.Message):
         health_test: _abc.Iterable[_builtins.str] | None = ...,
         failed_checks: _builtins.int = ...,
         last_check: Global___HealthResult | None = ...,
+        download: Global___ImageProgress | None = ...,
         run_time: _builtins.int = ...,
         has_sockets: _builtins.bool = ...,
         sockets: _abc.Iterable[Global___ListeningSocket] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["last_check", b"last_check"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["download", b"download", "last_check", b"last_check"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["failed_checks", b"failed_checks", "has_sockets", b"has_sockets", "health_test", b"health_test", "is_running", b"is_running", "lacks_image", b"lacks_image", "last_check", b"last_check", "run_time", b"run_time", "sockets", b"sockets"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["download", b"download", "failed_checks", b"failed_checks", "has_sockets", b"has_sockets", "health_test", b"health_test", "is_running", b"is_running", "lacks_image", b"lacks_image", "last_check", b"last_check", "run_time", b"run_time", "sockets", b"sockets"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -615,7 +621,7 @@ Global___ListeningSocket: _TypeAlias = ListeningSocket  # noqa: Y015
 
 @_typing.final
 class ImageProgressRequest(_message.Message):
-    """How far the node has come with the blobs of one of the cluster's images."""
+    """Asks how far the node has come with the blobs of one of the cluster's images."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -640,19 +646,23 @@ class ImageProgress(_message.Message):
 
     STORED_FIELD_NUMBER: _builtins.int
     RATE_FIELD_NUMBER: _builtins.int
+    SIZE_FIELD_NUMBER: _builtins.int
     stored: _builtins.int
-    """the bytes in the node's blob store, including those of unfinished blobs"""
+    """the bytes that the node has, including those of unfinished blobs"""
     rate: _builtins.int
     """bytes per second; 0 if no blob arrives"""
+    size: _builtins.int
+    """the most that `stored` can become; 0 if unknown"""
     def __init__(
         self,
         *,
         stored: _builtins.int = ...,
         rate: _builtins.int = ...,
+        size: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["rate", b"rate", "stored", b"stored"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["rate", b"rate", "size", b"size", "stored", b"stored"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -49,6 +49,7 @@ from worker.session.managers import ManagerList
 from worker.session.session import Session
 from worker.session.standby import Standbys
 from worker.streams import StreamServer
+from worker.tasks.fetches import FetchWatch
 from worker.tasks.pools import PoolWatch
 from worker.tasks.reporter import Reporter
 from worker.tasks.task_manager import TaskManager
@@ -128,6 +129,7 @@ class Agent:
         self.hangs = HangWatch(self.reconnect)
         self._pools = PoolWatch(self._worker.tasks, lambda: own_networks.known)
         self._networks.on_applied = self._pools.networks_changed.set
+        self._fetches = FetchWatch(self._worker.tasks, images) if images is not None else None
         self.describe_again = self._node.check_now
         self._keeper = SessionKeeper(self._managers, rng, self._hold_session, timeout_factor)
         self._standbys = Standbys(connect, self._registration, self._keeper.switch_to, rng, first_standby_check)
@@ -204,6 +206,7 @@ class Agent:
             parts = {
                 "the watch of containers": self._executor.run,
                 "the watch of connection pools": self._pools.run,
+                "the watch of arriving images": self._fetches.run if self._fetches else None,
                 "the description of the node": self._node.run,
                 "the update of published ports": self._ports.run,
                 "the update of networks": self._networks.run,

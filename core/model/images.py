@@ -66,8 +66,6 @@ class Image:
     holders: tuple[ImageHolder, ...] = ()
     key: bytes = field(default=b"", repr=False)
     """Signs the tickets with which nodes fetch the blobs."""
-    fetched_at: int = 0
-    """When a node last reported the progress of a slow fetch. It lags by up to three minutes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,15 +155,6 @@ class ImageStatus:
 
 
 @dataclass(frozen=True, slots=True)
-class ImageFetch:
-    """A node's fetch of an image for a task or a job."""
-
-    image_id: str = ""
-    stored: int = 0
-    """The bytes of the image that the node has."""
-
-
-@dataclass(frozen=True, slots=True)
 class NodeImages:
     """A node's complete report."""
 
@@ -175,4 +164,3 @@ class NodeImages:
     """The references of the cluster's images that the node's engine has."""
     clean_up: int = 0
     """The number of the clean-up that waits for `ImageOrders.needed`, because the node is short of space; else 0."""
-    slow_fetches: tuple[ImageFetch, ...] = ()

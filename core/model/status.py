@@ -334,6 +334,8 @@ class TaskStatus:
     """The bytes that the task used, if its node has ended it for lack of memory; else 0."""
     is_host_oom: bool = False
     """Whether the task was killed for its node's memory, and not for its own limit."""
+    fetched_at: int = 0
+    """When the node last reported that the task's images were arriving, by its clock. It stays after they have."""
 
     @property
     def killed_after(self) -> int:

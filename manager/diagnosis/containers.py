@@ -7,9 +7,10 @@ from dataclasses import replace
 from core.docker.images import is_cluster_image
 from core.model import PortConfig, Protocol, PublishMode, Task, TaskState
 from core.settings.ready import accepts_clients, plain_address
+from core.units import format_rate, format_size
 from core.words import pluralize, shortened
 from manager.queries.finding import START_TIME, Code, Finding, Severity
-from proto.streams_pb2 import ContainerFacts, ListeningSocket
+from proto.streams_pb2 import ContainerFacts, ImageProgress, ListeningSocket
 
 _MAX_LINES = 5
 """The number of last lines of output that a finding shows."""
@@ -53,7 +54,16 @@ def with_facts(finding: Finding, facts: ContainerFacts) -> list[Finding]:
     return [finding]
 
 
+def _arrival(progress: ImageProgress) -> str:
+    share = format_size(progress.stored)
+    if progress.size:
+        share += f" of at most {format_size(progress.size)}"
+    return f"its node has received {share} of its image, at {format_rate(progress.rate)}"
+
+
 def _why_starting(finding: Finding, task: Task, facts: ContainerFacts) -> Finding:
+    if facts.download.rate:
+        return replace(finding, message=f"{finding.message}: {_arrival(facts.download)}")
     if facts.lacks_image and is_cluster_image(task.spec.container.image):
         return replace(finding, message=f"{finding.message}: the node has not received its image from the cluster yet")
     if facts.lacks_image:

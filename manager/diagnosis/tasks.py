@@ -92,7 +92,9 @@ def _lack_of(task: Task) -> Readiness | None:
 
 def _starting(view: View, tasks: Sequence[Task], now: int) -> Finding:
     task = next(filter(_lack_of, tasks), tasks[0])
-    age = now - task.meta.updated_at
+    # Each report about an arriving image changes the task.
+    is_fetching = task.status.state is TaskState.PREPARING and task.status.fetched_at
+    age = now - (task.meta.created_at if is_fetching else task.meta.updated_at)
     if readiness := _lack_of(task):
         is_mistake = readiness.state is ReadyState.WRONG_ADDRESS or readiness.http_status == 500
         severity = Severity.ERROR if is_mistake and age >= _LASTING else severity_of_wait(age)

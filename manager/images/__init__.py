@@ -11,6 +11,5 @@ node's id under the image's key. Only holders get the key, so they check tickets
 copy, and the leader stores its state in the `Image`. A node deletes blobs only when orders from a leader no longer name
 them.
 
-The progress of a copy is not stored: a manager asks the node for it (`pyswarm/daemon/api/image_progress.py`). Only a
-slow fetch for a task sets `Image.fetched_at`, every few minutes, so that time limits wait for it under any leader.
+The progress of a copy is not stored: a manager asks the node for it (`pyswarm/daemon/api/image_progress.py`).
 """

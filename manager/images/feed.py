@@ -6,14 +6,14 @@ from weakref import WeakKeyDictionary
 from core.codec import encode
 from core.docker.images import KEPT_BUILDS, MIN_AGE, images_of
 from core.ids import IdSource
-from core.levels import LEVEL_0_3, LEVEL_0_7
+from core.levels import LEVEL_0_3
 from core.model import Image, Task
 from manager.dispatcher.feed import Feed, Session, Term
 from manager.images.cache import is_cache_on, switches_cache
 from manager.images.catalog import prune_images
 from manager.images.downloads import Downloader, ImageDownloads
 from manager.images.node_orders import ImageChanges, NodeImageOrders
-from manager.images.orders import record_fetch, record_status
+from manager.images.orders import record_status
 from manager.state.replicator import Replicator
 from manager.state.store import Commit, Transaction
 from manager.state.store.level import level_of
@@ -68,17 +68,9 @@ class ImageFeed(Feed):
         for image, status in self._sent[session].receive(self.term.store, message):
             decide = partial(record_status, node_id=session.node_id, status=status)
             self.term.write(session, decide, encode(image).ByteSize())
-        if level_of(self.term.store) >= LEVEL_0_7:
-            self._record_fetches(session)
         if self._sent[session].needs_space and self.term.store.find(Image, "node", session.node_id):
             self.term.write(session, self._free_space, 0)
         session.send(self)
-
-    def _record_fetches(self, session: Session) -> None:
-        for image_id in self._sent[session].advanced:
-            if (image := self.term.store.get(Image, image_id)) is not None:
-                decide = partial(record_fetch, image_id=image_id, now=self.term.now())
-                self.term.write(session, decide, encode(image).ByteSize())
 
     def _free_space(self, tx: Transaction) -> None:
         prune_images(tx, self.term.now(), MIN_AGE, KEPT_BUILDS, needs_space=True)

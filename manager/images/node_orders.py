@@ -11,7 +11,6 @@ from core.model import (
     CachedImage,
     ContainerSpec,
     Image,
-    ImageFetch,
     ImageOrder,
     ImageOrders,
     ImageStatus,
@@ -74,9 +73,6 @@ class NodeImageOrders:
         self._statuses: dict[str, ImageStatus] = {}
         self._in_engine: frozenset[str] = frozenset()
         self._clean_up = 0
-        self._fetches: frozenset[ImageFetch] = frozenset()
-        self.advanced: list[str] = []
-        """The ids of the images whose slow fetches have made progress in the last report."""
         self.needs_space = False
         """Whether the agent waits for the list of needed images."""
 
@@ -109,7 +105,7 @@ class NodeImageOrders:
 
     def receive(self, view: View, message: model_pb2.NodeImages) -> list[tuple[Image, ImageStatus]]:
         """Take a report, and return the statuses that must be written. Raises InvalidArgument."""
-        if max(len(message.images), len(message.in_engine), len(message.slow_fetches)) > _MAX_REPORTED:
+        if max(len(message.images), len(message.in_engine)) > _MAX_REPORTED:
             raise InvalidArgument(f"the report lists more than {_MAX_REPORTED} images")
         for item in message.images:
             item.error = item.error[:MAX_ERROR]
@@ -118,9 +114,6 @@ class NodeImageOrders:
         self._in_engine = frozenset(report.in_engine)
         self.needs_space |= report.clean_up not in (0, self._clean_up)
         self._clean_up = report.clean_up
-        fetches = frozenset(report.slow_fetches)
-        self.advanced = sorted(self._sent.keys() & {fetch.image_id for fetch in fetches - self._fetches})
-        self._fetches = fetches
         found = []
         for image_id, status in self._statuses.items():
             image = view.get(Image, image_id)

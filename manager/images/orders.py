@@ -3,14 +3,10 @@
 import zlib
 from dataclasses import replace
 
-from core.clock import SECOND
 from core.docker.images import reference_of, ticket_for
 from core.model import Image, ImageHolder, ImageOrder, ImageSource, ImageStatus
 from manager.images.holders import has_last_copy, is_up
 from manager.state.store import Transaction, View
-
-_FETCH_PERIOD = 120 * SECOND
-"""`Image.fetched_at` changes at most once in this time (ns), however many nodes fetch the image."""
 
 
 def order_for(view: View, image: Image, node_id: str) -> ImageOrder:
@@ -49,10 +45,3 @@ def record_status(tx: Transaction, node_id: str, status: ImageStatus) -> None:
     image = tx.get(Image, status.image_id)
     if image is not None and (changed := with_status(image, node_id, status)) != image:
         tx.update(changed)
-
-
-def record_fetch(tx: Transaction, image_id: str, now: int) -> None:
-    """Note that a slow fetch of the image has made progress."""
-    image = tx.get(Image, image_id)
-    if image is not None and now >= image.fetched_at + _FETCH_PERIOD:
-        tx.change(image, fetched_at=now)

@@ -135,8 +135,8 @@ class Rebalancer:
             self._excluded.setdefault(service_id, set()).update(last_choices)
         while run.touched:
             run.update_slot(tx, service, run.touched.pop())
-        fetched_at = last_fetch(tx, service.spec.task)
-        error = _abort_reason(service, fetched_at, now)
+        deadline = _deadline(tx, service, service.rebalance, now)
+        error = _abort_reason(service, is_late=now >= deadline)
         moved = self._finish_moves(tx, service, run, cancels=bool(error))
         rebalance = replace(service.rebalance, moved=service.rebalance.moved + moved)
         if moved:
@@ -153,7 +153,7 @@ class Rebalancer:
         if rebalance.completed_at:
             self._forget(service_id)
         else:
-            self._timers.set(service_id, max(rebalance.progress_at, fetched_at) + PROGRESS_LIMIT)
+            self._timers.set(service_id, max(deadline, rebalance.progress_at + PROGRESS_LIMIT))
 
     def _finish_moves(self, tx: Transaction, service: Service, run: _Run, cancels: bool) -> int:
         """Finish or cancel moves, and return the number of finished moves. `cancels` applies to all moves."""
@@ -195,11 +195,19 @@ def _is_active(service: Service) -> bool:
     return service.rebalance is not None and not service.rebalance.completed_at
 
 
-def _abort_reason(service: Service, fetched_at: int, now: int) -> str:
-    assert service.rebalance is not None
+def _deadline(view: View, service: Service, rebalance: Rebalance, now: int) -> int:
+    """Return the time (ns) before which the rebalance does not fail. Arriving images count as progress."""
+    deadline = rebalance.progress_at + PROGRESS_LIMIT
+    if now < deadline:  # reading all tasks after each change would be slow
+        return deadline
+    tasks = (task for member in members_of(view, service) for task in view.tasks_of_service(member.id))
+    return max(deadline, last_fetch(tasks) + PROGRESS_LIMIT)
+
+
+def _abort_reason(service: Service, is_late: bool) -> str:
     if is_unfinished(service):
         return "an update of the service has started and places all tasks again"
-    if now >= max(service.rebalance.progress_at, fetched_at) + PROGRESS_LIMIT:
+    if is_late:
         limit = format_duration(PROGRESS_LIMIT)
         return f"no task could be moved for {limit}: see `pyswarm service explain {service.spec.name}`"
     return ""

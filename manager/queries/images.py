@@ -1,19 +1,16 @@
-"""Finds the stored images that a task needs."""
+"""Tells time limits about tasks whose images arrive slowly."""
 
-from core.docker.image_cache import cache_name, origin_of
-from core.docker.images import images_of
-from core.model import Image, TaskSpec
-from manager.state.store import View
+from collections.abc import Iterable
 
-
-def needed_images(view: View, spec: TaskSpec) -> list[Image]:
-    """Return the cluster's images that the task uses, and the cache's copies of its image from a registry."""
-    named = (view.named(Image, reference) for reference in images_of(spec))
-    origin = origin_of(spec.container.image)
-    cached = view.find(Image, "name", cache_name(origin)) if origin else ()
-    return [*filter(None, named), *cached]
+from core.model import Task
 
 
-def last_fetch(view: View, spec: TaskSpec) -> int:
-    """Return when (ns) a slow node last received bytes of the task's images; 0 if never. Time limits count from it."""
-    return max((image.fetched_at for image in needed_images(view, spec)), default=0)
+def last_fetch(tasks: Iterable[Task]) -> int:
+    """Return when (ns) a node last reported that the images of one of the tasks were arriving; 0 if never."""
+    return max((_fetched_at(task) for task in tasks if task.status.fetched_at), default=0)
+
+
+def _fetched_at(task: Task) -> int:
+    """Return `TaskStatus.fetched_at` in the cluster's time. The node's clock may be wrong."""
+    age = max(0, task.status.timestamp - task.status.fetched_at)
+    return task.meta.updated_at - age

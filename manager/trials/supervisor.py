@@ -11,9 +11,10 @@ from manager.orchestrator.rollout import PLACEMENT_LIMIT
 from manager.orchestrator.update_details import early_end, task_problem
 from manager.queries.images import last_fetch
 from manager.queries.releases import services_of
+from manager.queries.sidecars import tasks_beside
 from manager.queries.tasks import ended_by_itself, is_wanted, was_evicted
 from manager.routing.traffic import Traffic
-from manager.state.store import Event, Transaction, View
+from manager.state.store import Event, Transaction
 from manager.state.worklist import Timers, Worklist
 from manager.trials.canary import OPENING_TIME, Observed, advance_canary
 from manager.trials.status import undo_trial
@@ -69,7 +70,8 @@ class TrialSupervisor:
         seen = self._observe(service_id, service.trial, new_tasks, now)
         self._timers.set(service_id, now + _PERIOD)
         judged = [task for task in new_tasks if not is_excused(tx, service, task)]
-        failure = _failed_task(tx, judged, seen.refusing_since, now)
+        fetched_at = last_fetch(member for task in new_tasks for member in (task, *tasks_beside(tx, task)))
+        failure = _failed_task(judged, seen.refusing_since, fetched_at, now)
         if service.trial.is_switch:
             self._continue_switch(tx, service, new_tasks, failure, now)
         elif failure is not None:
@@ -101,7 +103,7 @@ class TrialSupervisor:
 
 
 def _failed_task(
-    view: View, new_tasks: Iterable[Task], refusing_since: Mapping[str, int], now: int
+    new_tasks: Iterable[Task], refusing_since: Mapping[str, int], fetched_at: int, now: int
 ) -> UpdateFailure | None:
     """Return the failure of a new task that has ended, refuses connections or has not started in time, if any."""
     for task in new_tasks:
@@ -111,11 +113,7 @@ def _failed_task(
             return task_problem(task, f"has refused the routers' connections for {format_duration(OPENING_TIME)}")
         check = task.spec.container.health_check
         limit = PLACEMENT_LIMIT + (check.start_period if check else 0)
-        if task.status.state < TaskState.RUNNING and now >= _start_of_wait(view, task, now) + limit:
+        if task.status.state < TaskState.RUNNING and now >= max(task.meta.created_at or now, fetched_at) + limit:
             problem = "has found no node" if task.status.state < TaskState.ASSIGNED else "has not become healthy"
             return task_problem(task, f"{problem} for {format_duration(limit)}: {task.status.err}".rstrip(": "))
     return None
-
-
-def _start_of_wait(view: View, task: Task, now: int) -> int:
-    return max(task.meta.created_at or now, last_fetch(view, task.spec))

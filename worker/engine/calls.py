@@ -4,7 +4,7 @@ import asyncio
 import json
 import re
 import secrets
-from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, suppress
 from http import HTTPStatus
 from typing import Any
@@ -206,13 +206,15 @@ class Engine:
             "POST", "/build/prune", {"all": True, **({"filters": _filters(id=["|".join(ids)])} if ids else {})}
         )
 
-    async def pull(self, image: str, registry_auth: str, platform: str = "") -> str:
+    async def pull(
+        self, image: str, registry_auth: str, platform: str = "", on_bytes: Callable[[int], None] | None = None
+    ) -> str:
         """Return `image`. The default tag is `latest`. `registry_auth` is the header X-Registry-Auth, or empty."""
         query = {"fromImage": image, **_platform(platform)}
         if "@" not in image and ":" not in image.rpartition("/")[2]:
             query["tag"] = "latest"
         async with self._stream("POST", "/images/create", query, headers=_auth_header(registry_auth)) as response:
-            await _follow(response)
+            await _follow(response, on_bytes)
         return image
 
     async def inspect_in_registry(self, image: str, registry_auth: str) -> Object:
@@ -358,11 +360,20 @@ def container_root(info: Object) -> tuple[int, int]:
     return int(folder[1]), int(folder[2])
 
 
-async def _follow(response: aiohttp.ClientResponse) -> None:
-    """Read a stream of progress messages to its end. Raises EngineError if it reports an error."""
+async def _follow(response: aiohttp.ClientResponse, on_bytes: Callable[[int], None] | None = None) -> None:
+    """Read a stream of progress messages to its end. Raises EngineError if it reports an error.
+
+    `on_bytes` gets the number of bytes that have arrived so far.
+    """
+    layers: dict[str, int] = {}
     async for progress in json_lines(response):
         if "error" in progress:
             raise EngineError(response.status, progress["error"])
+        layer = progress.get("id", "")
+        count = (progress.get("progressDetail") or {}).get("current", 0)
+        if on_bytes is not None and count > layers.get(layer, 0):  # the extraction of a layer counts from 0 again
+            layers[layer] = count
+            on_bytes(sum(layers.values()))
 
 
 async def _message(response: aiohttp.ClientResponse) -> str:

@@ -16,6 +16,7 @@ from core.transport.streams import Stream
 from proto.streams_pb2 import ContainerFacts, FactsRequest, HealthResult, ListeningSocket, StreamFrame
 from worker.engine_calls.local_engine import EngineGone, LocalEngine
 from worker.executor.docker.health import decisive_check
+from worker.images import Images
 from worker.listeners import listeners_of
 from worker.tasks.task_manager import TaskManager
 
@@ -24,7 +25,11 @@ _MAX_SOCKETS = 1_000
 
 
 async def serve_facts(
-    engine: LocalEngine, tasks: Callable[[], Collection[TaskManager]], request: FactsRequest, stream: Stream
+    engine: LocalEngine,
+    images: Images,
+    tasks: Callable[[], Collection[TaskManager]],
+    request: FactsRequest,
+    stream: Stream,
 ) -> None:
     """Send the facts. Raises NotFound for a task of another node, and Unavailable if the engine does not answer."""
     task = next((manager.task for manager in tasks() if manager.task.id == request.task_id), None)
@@ -34,6 +39,8 @@ async def serve_facts(
         facts = await _facts(engine, task)
     except EngineGone:
         raise Unavailable("the node's Docker Engine does not answer") from None
+    if not facts.is_running and (progress := images.progress(task.spec)) is not None:
+        facts.download.CopyFrom(progress)
     await stream.send(StreamFrame(facts=facts))
 
 

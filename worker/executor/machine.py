@@ -85,6 +85,7 @@ def succeeded(status: TaskStatus, step: Step, observed: Observed, now: int) -> T
         started_at=now if step.reaches is TaskState.RUNNING else status.started_at,
         readiness=observed.readiness or status.readiness,
         has_written=status.has_written,
+        fetched_at=status.fetched_at,
     )
 
 

@@ -10,12 +10,17 @@ orders tell nodes to wait for it, and then name its copy.
 from collections.abc import Callable
 from typing import Protocol
 
-from core.model import ImageOrders, NodeImages
+from core.model import ImageOrders, NodeImages, TaskSpec
+from proto.streams_pb2 import ImageProgress
 
 
 class Images(Protocol):
     def offer(self, orders: ImageOrders, send: Callable[[NodeImages], None]) -> None:
         """Apply the complete orders in the background. Call `send` with a report afterwards, and after each change."""
+        ...
+
+    def progress(self, spec: TaskSpec) -> ImageProgress | None:
+        """Return how far the task's images have arrived; None unless the node is pulling or fetching one."""
         ...
 
 

@@ -1,4 +1,4 @@
-"""Counts the bytes of the blobs that are on their way to this node."""
+"""Counts the bytes of the blobs and the registries' images that are on their way to this node."""
 
 import time
 from collections.abc import Iterable, Iterator
@@ -15,10 +15,13 @@ _SHORTEST_TIME = 1.0
 
 @dataclass(slots=True)
 class Arrival:
-    """The thread that receives the blob adds to `received`."""
+    """The receiver updates `received`, possibly in another thread."""
 
     received: int = 0
     started_at: float = field(default_factory=time.monotonic)
+
+    def set_received(self, count: int) -> None:
+        self.received = count
 
     def rate(self) -> float:
         """Return the average number of bytes per second."""
@@ -28,22 +31,26 @@ class Arrival:
 class Arrivals:
     def __init__(self, store: BlobStore) -> None:
         self._store = store
-        self._by_digest: dict[str, Arrival] = {}
+        self._by_key: dict[str, Arrival] = {}
 
     @contextmanager
-    def of(self, blob: Blob) -> Iterator[Arrival]:
-        """Count a blob as arriving during the block."""
-        arrival = self._by_digest[blob.digest] = Arrival()
+    def of(self, key: str) -> Iterator[Arrival]:
+        """Count the blob with this digest, or the image with this name, as arriving during the block."""
+        arrival = self._by_key[key] = Arrival()
         try:
             yield arrival
         finally:
-            if self._by_digest.get(blob.digest) is arrival:  # a cancelled fetch can end after its successor has begun
-                del self._by_digest[blob.digest]
+            if self.get(key) is arrival:  # a cancelled fetch can end after its successor has begun
+                del self._by_key[key]
+
+    def get(self, key: str) -> Arrival | None:
+        return self._by_key.get(key)
 
     def progress(self, blobs: Iterable[Blob]) -> ImageProgress:
         found = ImageProgress()
         for blob in blobs:
-            if arrival := self._by_digest.get(blob.digest):
+            found.size += blob.size
+            if arrival := self.get(blob.digest):
                 found.stored += arrival.received
                 found.rate += round(arrival.rate())
             elif self._store.has(blob.digest):

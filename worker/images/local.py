@@ -1,8 +1,15 @@
 """What the node needs from the store in which its executor keeps unpacked images."""
 
-from collections.abc import AsyncIterator, Collection
+from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import AbstractAsyncContextManager
 from typing import NamedTuple, Protocol
+
+OnBytes = Callable[[int], None]
+"""Gets the number of bytes that a pull has received so far."""
+
+
+def ignore_bytes(count: int) -> None:
+    """Do nothing."""
 
 
 class LocalImage(NamedTuple):
@@ -37,7 +44,7 @@ class LocalImages(Protocol):
 
     async def ids(self) -> Collection[str]: ...
 
-    async def pull(self, image: str, registry_auth: str, platform: str = "") -> str:
+    async def pull(self, image: str, registry_auth: str, platform: str = "", on_bytes: OnBytes = ignore_bytes) -> str:
         """Pull the image even if the node has it, and return its name here. The default tag is `latest`."""
         ...
 

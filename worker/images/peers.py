@@ -50,13 +50,18 @@ class Peers:
     """Fetches blobs from other nodes, and serves them. `held` returns the order of an image id that this node holds."""
 
     def __init__(
-        self, credentials: Credentials, port: BulkPort, store: BlobStore, held: Callable[[str], ImageOrder | None]
+        self,
+        credentials: Credentials,
+        port: BulkPort,
+        store: BlobStore,
+        arrivals: Arrivals,
+        held: Callable[[str], ImageOrder | None],
     ) -> None:
         self._credentials = credentials
         self._port = port
         self._store = store
         self._held = held
-        self.arrivals = Arrivals(store)
+        self._arrivals = arrivals
         self._threads = ThreadPoolExecutor(2 * MAX_TRANSFERS, "blobs", _lower_priority)
         self._handshakes: Counter[str] = Counter()
         self._transfers = 0
@@ -69,7 +74,7 @@ class Peers:
             try:
                 if await self._handshake(sock) != source.node_id:
                     raise PermissionDenied("it has the certificate of another node")
-                with self.arrivals.of(blob) as arrival:
+                with self._arrivals.of(blob.digest) as arrival:
                     await self._in_thread(sock, lambda: self._download(sock, request, blob, arrival))
             except (Busy, ResourceExhausted):
                 raise

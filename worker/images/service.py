@@ -5,17 +5,17 @@ import time
 from collections.abc import AsyncIterator, Callable, Collection, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from pathlib import Path
-from typing import NamedTuple
 
-from core.docker.images import engine_name, is_cluster_image, without_tag
+from core.docker.images import engine_name, images_of, is_cluster_image, without_tag
 from core.errors import NotFound, PyswarmError
 from core.faults import keep_running
 from core.logs import logger
-from core.model import ImageFetch, ImageOrder, ImageOrders, NodeImages
+from core.model import ImageOrder, ImageOrders, NodeImages, TaskSpec
 from core.transport.streams import Stream
 from identity.credentials import Credentials
-from proto.streams_pb2 import ImageProgressRequest, StreamFrame
+from proto.streams_pb2 import ImageProgress, ImageProgressRequest, StreamFrame
 from worker.bulk.port import BulkPort
+from worker.images.arrivals import Arrivals
 from worker.images.cleaning import Cleaner
 from worker.images.downloads import Downloads
 from worker.images.endpoint import Endpoint
@@ -33,20 +33,11 @@ CHECK_INTERVAL = 60.0
 """Seconds between checks for blobs and images that have disappeared or can be deleted."""
 UPLOAD_SECONDS = 3600.0
 """An uploaded blob that belongs to no image is kept for this long."""
-SLOW_FETCH = 30.0
-"""After this many seconds, the node reports the progress of a fetch, so that releases wait for it."""
 ORDER_WAIT = 10.0
 DOWNLOAD_WAIT = 1800.0
 """The longest wait for the leader's download of an image, after which a node pulls it from the registry."""
 
 log = logger("worker.images")
-
-
-class _Pin(NamedTuple):
-    """An image that the node fetches or uses at present."""
-
-    order: ImageOrder
-    since: float
 
 
 class ImageService:
@@ -68,12 +59,13 @@ class ImageService:
         self.store = BlobStore(folder, lambda: loop.call_soon_threadsafe(self._changed.set))
         self._is_connected = is_connected
         self._orders = Orders()
-        self._pinned: list[_Pin] = []
+        self._pinned: list[ImageOrder] = []
         self._send: Callable[[NodeImages], None] = lambda _: None
         self._images = images
         self._layers = layers
         self.downloads = Downloads(credentials.identity.node_id, images, layers, self.store)
-        self._peers = Peers(credentials, port, self.store, self._orders.held)
+        self._arrivals = Arrivals(self.store)
+        self._peers = Peers(credentials, port, self.store, self._arrivals, self._orders.held)
         self._fetcher = Fetcher(self.store, self._peers, self._orders)
         self._endpoint = Endpoint(self.store, self._fetcher)
         self._copies = EngineCopies(images, self._endpoint, self._changed.set)
@@ -113,7 +105,16 @@ class ImageService:
                 "the cached image cannot be fetched; pulling it from its registry", image=image, reason=str(error)
             )
         async with self._layers.pulling():
-            return await self._images.pull(image, registry_auth, platform)
+            with self._arrivals.of(image) as arrival:
+                return await self._images.pull(image, registry_auth, platform, arrival.set_received)
+
+    def progress(self, spec: TaskSpec) -> ImageProgress | None:
+        container = spec.container
+        if (pull := self._arrivals.get(container.image)) is not None:
+            return ImageProgress(stored=pull.received, rate=round(pull.rate()))
+        references = {*images_of(spec), self._orders.cached.get((container.image, container.registry_auth))}
+        blobs = {blob for order in self._pinned if order.reference in references for blob in order.blobs}
+        return self._arrivals.progress(blobs) if blobs else None
 
     @asynccontextmanager
     async def local(self, reference: str) -> AsyncIterator[BlobStore]:
@@ -133,7 +134,7 @@ class ImageService:
     async def serve_progress(self, request: ImageProgressRequest, stream: Stream) -> None:
         """Tell a manager how much of an image this node has. Without an order for it, that is nothing."""
         order = self._orders.get(request.image_id)
-        progress = self._peers.arrivals.progress(order.blobs if order is not None else ())
+        progress = self._arrivals.progress(order.blobs if order is not None else ())
         await stream.send(StreamFrame(image_progress=progress))
 
     async def run(self) -> None:
@@ -191,31 +192,24 @@ class ImageService:
                 stored = await asyncio.to_thread(self.store.sizes)
                 clean_up = 0 if self._needed_images.done() else self._clean_ups
                 statuses = self._holder.reconcile(stored, group)
-                self._send(NodeImages(statuses, tuple(sorted(self._copies.names)), clean_up, self._slow_fetches()))
+                self._send(NodeImages(statuses, tuple(sorted(self._copies.names)), clean_up))
                 unused = stored.keys() - self._needed()
                 if self._is_connected() and self.store.discard(unused, before=time.time() - UPLOAD_SECONDS):
                     await asyncio.to_thread(self.store.empty_trash)
-
-    def _slow_fetches(self) -> tuple[ImageFetch, ...]:
-        slow = {pin.order.image_id: pin.order for pin in self._pinned if time.monotonic() - pin.since >= SLOW_FETCH}
-        arrivals = self._peers.arrivals
-        return tuple(ImageFetch(image_id, arrivals.progress(order.blobs).stored) for image_id, order in slow.items())
 
     def _needed(self) -> set[str]:
         """Return the digests of held and pinned images, and of used images that the engine does not have."""
         names = self._copies.names
         orders = [order for order in self._orders.all if order.held_since or engine_name(order.reference) not in names]
-        orders += (pin.order for pin in self._pinned)
-        return {blob.digest for order in orders for blob in order.blobs}
+        return {blob.digest for order in (*orders, *self._pinned) for blob in order.blobs}
 
     @contextmanager
     def _pin(self, order: ImageOrder) -> Iterator[None]:
-        pin = _Pin(order, time.monotonic())
-        self._pinned.append(pin)
+        self._pinned.append(order)
         try:
             yield
         finally:
-            self._pinned.remove(pin)
+            self._pinned.remove(order)
 
     async def _clean_engine(self) -> None:
         await self._layers.recover()

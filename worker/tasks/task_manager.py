@@ -142,6 +142,11 @@ class TaskManager:
             status = replace(self.status, has_pool=has_pool, has_room_for_spare=has_room_for_spare)
             self._set_status(replace(status, timestamp=self._clock.now()))
 
+    def report_fetch(self) -> None:
+        """Report that the task's images are arriving."""
+        now = self._clock.now()
+        self._set_status(replace(self.status, timestamp=now, fetched_at=now))
+
     async def close(self) -> None:
         """Stop managing the task and leave its container as it is."""
         if self._release_timer is not None:

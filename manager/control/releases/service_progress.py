@@ -145,7 +145,7 @@ class ServiceJudge:
     def _last_arrival(self) -> int:
         """Return when (ns) bytes last arrived of the service's images, or of the volumes of its tasks that wait."""
         view, service = self._view, self._service
-        times = [last_fetch(view, service.spec.task)]
+        times = [last_fetch(view.tasks_of_service(service.id))]
         if service.spec.task.container.mounts:
             waiting = (slot.task for slot in self._status.slots if slot.task.status.state < TaskState.RUNNING)
             times += (last_wait_for_data(view, service, task, self._now) for task in waiting)

@@ -42,7 +42,7 @@ MOVED: Mapping[type, tuple[str, ...]] = {
     DataLeft: ("at",),
     Expiry: ("at",),
     FailureStreak: ("since",),
-    Image: ("pushed_at", "fetched_at"),
+    Image: ("pushed_at",),
     JobStatus: ("last_execution",),
     Maintenance: ("started_at",),
     Meta: ("created_at", "updated_at"),

@@ -1,4 +1,4 @@
-"""Completes findings with what only the nodes know: output of tasks and health checks, open ports, arriving images.
+"""Completes findings with what only the nodes know: output of tasks and health checks, and open ports.
 
 Output can contain secrets. So it goes only into the response, as logs do.
 """
@@ -10,18 +10,15 @@ from contextlib import aclosing, asynccontextmanager, suppress
 from dataclasses import replace
 
 from core.errors import PyswarmError
-from core.model import LogOptions, Task, TaskState
+from core.model import LogOptions, Task
 from core.transport.streams import KEPT_CONNECTIONS
-from core.units import format_rate, format_size
 from core.words import pluralize, shortened
 from manager.control import ControlApi
 from manager.diagnosis import Code, Finding, Severity, in_order
 from manager.diagnosis.containers import SEARCHED_LINES, quoted, with_facts
 from manager.queries.finding import CLUSTER
-from manager.queries.images import needed_images
 from manager.queries.tasks import is_dead
 from proto.streams_pb2 import ContainerFacts, FactsRequest, StreamRequest
-from pyswarm.daemon.api.image_progress import ask_node
 from pyswarm.daemon.node_api import NodeStreams
 
 _TIMEOUT = 3.0
@@ -66,9 +63,6 @@ async def with_diagnostics(findings: Sequence[Finding], control: ControlApi, str
         task = finding.task
         if task is None or not (task.id and task.node_id):
             return [finding]
-        is_preparing = finding.code is Code.STARTING and task.status.state is TaskState.PREPARING
-        if is_preparing and (arrival := await _arrival(control, streams, task, turns)):
-            return [replace(finding, message=f"{finding.message}: {arrival}")]
         if task.id not in facts:
             facts[task.id] = asyncio.create_task(_facts(streams, task, turns))
         has_run = task.status.container is not None and not task.status.start_failed
@@ -108,19 +102,6 @@ def _completed(finding: Finding, found: ContainerFacts | str) -> list[Finding]:
         return [finding]
     message = f"its health check and its ports were not inspected: {found}"
     return [finding, Finding(Code.NOT_INSPECTED, Severity.NOTE, message)]
-
-
-async def _arrival(control: ControlApi, streams: NodeStreams, task: Task, turns: _Turns) -> str:
-    """Return the bytes and the rate with which the task's node receives one of its images; empty if it does not."""
-    view, _ = await control.read_state()
-    with suppress(TimeoutError):
-        for image in needed_images(view, task.spec):
-            async with turns.of(task.node_id):
-                progress = await ask_node(streams, task.node_id, image)
-            if progress is not None and progress.rate:
-                share = f"{format_size(progress.stored)} of at most {format_size(image.spec.size)}"
-                return f"its node has received {share} of {image.spec.name}, at {format_rate(progress.rate)}"
-    return ""
 
 
 async def _output(control: ControlApi, task: Task, turns: _Turns) -> str:

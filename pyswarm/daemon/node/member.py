@@ -190,7 +190,7 @@ class Member:
         kinds: dict[str, Serve] = {
             "audit": partial(serve_audit, self._state.audit),
             "engine_call": calls.serve,
-            "facts": partial(serve_facts, engine, lambda: self._agent.tasks),
+            "facts": partial(serve_facts, engine, self.images, lambda: self._agent.tasks),
             "image_progress": self.images.serve_progress,
             "port_connection": self._connect_port,
             "swarm_containers": partial(serve_swarm_containers, engine),

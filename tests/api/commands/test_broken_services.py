@@ -401,6 +401,13 @@ def test_pull_is_advised_only_for_the_image_of_a_registry(image: str, is_pulled:
     assert ("docker pull" in found.remedy) == is_pulled
 
 
+@pytest.mark.parametrize(("size", "share"), [(0, "5MiB"), (201 << 20, "5MiB of at most 201MiB")])
+def test_task_that_waits_for_its_image_shows_the_bytes_and_the_rate(size: int, share: str):
+    facts = ContainerFacts(lacks_image=True, download={"stored": 5 << 20, "rate": 2048, "size": size})
+    (found,) = with_facts(Finding(Code.STARTING, Severity.WARNING, "waits", task=Task()), facts)
+    assert found.message == f"waits: its node has received {share} of its image, at 2KiB/s"
+
+
 @pytest.mark.parametrize(
     ("output", "shown"),
     [

@@ -2,7 +2,9 @@
 
 import asyncio
 import io
+import os
 from collections.abc import Iterator
+from contextlib import closing
 
 import pytest
 
@@ -16,7 +18,9 @@ from tests.e2e.native.registry_files import (
     loopback_registry,
 )
 from tests.support.servers.registry import credentials
+from tests.support.waiting import eventually
 from worker.executor.containers import NoImage
+from worker.executor.native.images import podman
 from worker.executor.native.images.registries import look_up
 from worker.executor.native.images.store import NativeImages
 from worker.task_errors import TaskError
@@ -24,6 +28,7 @@ from worker.task_errors import TaskError
 pytestmark = [pytest.mark.root, pytest.mark.programs("podman", "skopeo", "docker-registry", "zstd")]
 
 AUTH = credentials()
+MEGABYTE = 1_000_000
 BASE = layer(("base", b"1"))
 
 
@@ -95,3 +100,31 @@ async def test_cleaning_keeps_a_nameless_image_until_its_last_container_is_remov
     images.release("old")
     await images.clean()
     assert not parent.layers[0].exists()
+
+
+async def test_pull_tells_the_bytes_of_an_unfinished_layer(images, registry, monkeypatch) -> None:
+    monkeypatch.setattr(podman, "_COUNT_PERIOD", 0.01)
+    registry.add("slow:1", layer(("large", os.urandom(4 * MEGABYTE))))
+    counts, is_counted = [0], asyncio.Event()
+
+    async def forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Pause after a megabyte, until most of it has been counted."""
+        with closing(writer):
+            sent = 0
+            while data := await reader.read(65536):
+                writer.write(data)
+                sent += len(data)
+                if sent > MEGABYTE:
+                    await is_counted.wait()
+
+    async def relay(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        responses, requests = await asyncio.open_connection(*registry.address.split(":"))
+        await asyncio.gather(forward(reader, requests), forward(responses, writer), return_exceptions=True)
+
+    async with await asyncio.start_server(relay, "127.0.0.1") as server:
+        address = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
+        pull = asyncio.create_task(images.pull(f"{address}/slow:1", AUTH, on_bytes=counts.append))
+        await eventually("the bytes are counted", lambda: MEGABYTE / 2 < counts[-1] < 2 * MEGABYTE)
+        is_counted.set()
+        await pull
+    assert not list(images._podman.root.with_name("downloads").iterdir())

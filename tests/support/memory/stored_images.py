@@ -4,9 +4,8 @@ from core.docker import oci
 from core.model import Blob, Image, ImageSpec, ImageStatus, Platform
 from manager.images import catalog
 from manager.images.holders import copying
-from manager.images.orders import record_fetch, record_status
+from manager.images.orders import record_status
 from manager.state.store import Transaction
-from tests.support.memory.small_cluster import SmallCluster
 
 
 def image_spec(name: str, build: object, labels: dict[str, str] | None = None, architecture: str = "") -> ImageSpec:
@@ -33,10 +32,3 @@ def report_copies(tx: Transaction, image_id: str, *node_ids: str, error: str = "
     assert image is not None
     for holder in [item for item in image.holders if item.node_id in node_ids] if node_ids else copying(tx, image):
         record_status(tx, holder.node_id, ImageStatus(image_id, holder.since, not error, error))
-
-
-def fetch_slowly(cluster: SmallCluster, image_id: str, minutes: int) -> None:
-    """Let the time pass while a node reports once a minute that more of the image has arrived."""
-    for _ in range(minutes):
-        cluster.wait(60)
-        cluster.write(lambda tx: record_fetch(tx, image_id, cluster.now))

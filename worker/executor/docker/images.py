@@ -10,7 +10,7 @@ from pathlib import Path
 from core.docker.images import is_cluster_image
 from core.files import make_private_folder
 from worker.engine.calls import Engine, Object, ignoring
-from worker.images.local import LocalImage, Unused
+from worker.images.local import LocalImage, OnBytes, Unused, ignore_bytes
 
 _NO_TAG = "<none>:<none>"
 
@@ -41,9 +41,9 @@ class DockerImages:
     async def ids(self) -> Collection[str]:
         return {image["Id"] for image in await self._engine.images()}
 
-    async def pull(self, image: str, registry_auth: str, platform: str = "") -> str:
+    async def pull(self, image: str, registry_auth: str, platform: str = "", on_bytes: OnBytes = ignore_bytes) -> str:
         before = {found["Id"]: _tags(found) for found in await self._engine.images()}
-        name = await self._engine.pull(image, registry_auth, platform)
+        name = await self._engine.pull(image, registry_auth, platform, on_bytes)
         with ignoring(HTTPStatus.NOT_FOUND), suppress(OSError):  # without its record, the image is never deleted
             details = await self._engine.inspect_image(name)
             record = self._pulls / details["Id"]

@@ -5,15 +5,12 @@ from collections import Counter
 from contextlib import asynccontextmanager
 from unittest.mock import AsyncMock, Mock
 
-from core.docker.images import reference_of
-from core.model import Task, TaskState, TaskStatus
+from core.model import Task
 from core.transport.streams import KEPT_CONNECTIONS
 from manager.diagnosis import Code, Finding, Severity
-from proto.streams_pb2 import ContainerFacts, ImageProgress, StreamFrame
+from proto.streams_pb2 import ContainerFacts, StreamFrame
 from pyswarm.daemon.api.node_diagnostics import with_diagnostics
 from tests.support.fakes.warp import WarpLoop
-from tests.support.memory.small_cluster import SmallCluster, spec
-from tests.support.memory.stored_images import image_spec, push_to
 
 
 class Nodes:
@@ -61,19 +58,3 @@ def test_silent_node_costs_one_timeout_and_does_not_hide_other_nodes() -> None:
 
 def test_inspection_ends_after_ten_seconds() -> None:
     assert Nodes(slow=0.3).inspect(100) == ({"slow": 67}, 10)
-
-
-async def test_task_that_waits_for_its_image_shows_the_bytes_and_the_rate() -> None:
-    cluster, image = SmallCluster(nodes=1), image_spec("web", 1)
-    cluster.write(lambda tx: push_to(tx, image, "node-0", cluster.now))
-    task = Task(
-        id="a",
-        node_id="far",
-        spec=spec(image=reference_of(image)).task,
-        status=TaskStatus(state=TaskState.PREPARING),
-    )
-    nodes = Nodes(far=0)
-    nodes._stream.receive.return_value = StreamFrame(image_progress=ImageProgress(stored=5 << 20, rate=2048))
-    control = Mock(read_state=AsyncMock(return_value=(cluster.store, cluster.now)))
-    (found,) = await with_diagnostics([Finding(Code.STARTING, Severity.WARNING, "waits", task=task)], control, nodes)
-    assert found.message == "waits: its node has received 5MiB of at most 201MiB of web, at 2KiB/s"

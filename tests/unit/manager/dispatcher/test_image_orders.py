@@ -9,17 +9,7 @@ import pytest
 
 from core.codec import decode, encode
 from core.docker.images import engine_name, reference_of, ticket_for
-from core.model import (
-    ContainerSpec,
-    Image,
-    ImageFetch,
-    ImageOrders,
-    ImageStatus,
-    NodeDescription,
-    NodeImages,
-    TaskSpec,
-    TaskState,
-)
+from core.model import ContainerSpec, Image, ImageOrders, ImageStatus, NodeDescription, NodeImages, TaskSpec, TaskState
 from proto import dispatcher_pb2 as pb
 from tests.support.memory.leading import FakeAgent, Leader, leading, make_service, make_task
 from tests.support.memory.stored_images import image_spec, push_to
@@ -93,28 +83,3 @@ async def test_node_learns_which_images_of_its_engine_are_deleted(leader):
         assert (await orders(two)).deleted == (gone,)
         leader.apply(lambda tx: tx.delete(Image, image.id))
         assert (await orders(two)).deleted == (gone, name)
-
-
-async def test_slow_fetch_is_stored_once_for_many_reports_and_only_for_an_ordered_image(leader):
-    async def report(agent: FakeAgent, stored: int) -> None:
-        """Send a report, and wait for the response to it."""
-        gone = (f"pyswarm.invalid/gone:{stored}",)
-        await agent.send(images=encode(NodeImages(in_engine=gone, slow_fetches=(ImageFetch(image.id, stored),))))
-        assert (await orders(agent)).deleted == gone
-
-    image = push(leader, "n1")
-    async with image_agent(leader, "n1") as one, image_agent(leader, "n2") as two:
-        (order,) = (await orders(one)).orders
-        await orders(two)
-        await report(two, 1)
-        await one.send(images=encode(NodeImages((ImageStatus(image.id, order.held_since, error="first"),))))
-        await eventually("the report is stored", lambda: leader.store.get(Image, image.id).holders[0].error)
-        assert not leader.store.get(Image, image.id).fetched_at
-        await orders(one)
-        await report(one, 1)
-        await eventually("the fetch is stored", lambda: leader.store.get(Image, image.id).fetched_at)
-        first = leader.store.get(Image, image.id).fetched_at
-        await report(one, 2)
-        await one.send(images=encode(NodeImages((ImageStatus(image.id, order.held_since, is_complete=True),))))
-        await eventually("the report is stored", lambda: leader.store.get(Image, image.id).holders[0].is_complete)
-        assert leader.store.get(Image, image.id).fetched_at == first

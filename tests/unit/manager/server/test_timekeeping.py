@@ -128,8 +128,8 @@ _FIXED = {
     "Certificate.next_attempt CronRun.scheduled_at CronStatus.next_at DroppedTimes.first DroppedTimes.last "
     "Node.certificate_expires_at Task.scheduled_at Token.created_at Token.expires_at",
     "by the clocks of nodes": "BackupCheck.data_at BackupCheck.read_at BackupSnapshot.at ReleaseBackup.earlier_data_at "
-    "TaskStatus.started_at TaskStatus.timestamp VolumeCopy.at VolumeCopy.expires_at VolumeJobStatus.data_at "
-    "VolumeRuns.data_at VolumeTransfer.data_at",
+    "TaskStatus.fetched_at TaskStatus.started_at TaskStatus.timestamp VolumeCopy.at VolumeCopy.expires_at "
+    "VolumeJobStatus.data_at VolumeRuns.data_at VolumeTransfer.data_at",
     "also ids": "Cluster.restored_at HostPath.since ImageHolder.since PathState.since",
     "written by each step": "ClusterTime.resumed_at ClusterTime.trusted_at",
 }

@@ -231,6 +231,21 @@ async def test_error_in_the_stream_of_a_pull_is_raised():
             await engine.pull("busybox", "")
 
 
+async def test_pull_counts_the_bytes_of_each_layer_once():
+    messages = [
+        {"status": "Pulling from library/web", "id": "latest"},
+        {"status": "Waiting", "id": "b", "progressDetail": {}},
+        {"status": "Downloading", "id": "a", "progressDetail": {"current": 100, "total": 300}},
+        {"status": "Downloading", "id": "b", "progressDetail": {"current": 50, "total": 900}},
+        {"status": "Downloading", "id": "a", "progressDetail": {"current": 300, "total": 300}},
+        {"status": "Extracting", "id": "a", "progressDetail": {"current": 200, "total": 300}},
+    ]
+    counts: list[int] = []
+    async with responding(constant(text="".join(f"{json.dumps(item)}\r\n" for item in messages))) as engine:
+        await engine.pull("web", "", on_bytes=counts.append)
+    assert counts == [100, 150, 350]
+
+
 async def test_interrupted_pull_is_a_temporary_error_without_the_credentials():
     credentials, received = "c2VjcmV0", []
 

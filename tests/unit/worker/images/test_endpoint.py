@@ -19,6 +19,7 @@ from tests.unit.worker.images.image_nodes import StoredImage
 from worker.bulk.port import BulkPort
 from worker.images import endpoint as module
 from worker.images import fetcher
+from worker.images.arrivals import Arrivals
 from worker.images.endpoint import Endpoint, Pull
 from worker.images.orders import Orders
 from worker.images.peers import Peers
@@ -36,7 +37,7 @@ def new_endpoint(folder: Path, *ports: int) -> Endpoint:
         with store.writer(blob.digest, blob.size) as writer:
             writer.write(data)
             writer.commit()
-    peers = Peers(credentials, BulkPort(credentials, folder / "relay.sock"), store, orders.held)
+    peers = Peers(credentials, BulkPort(credentials, folder / "relay.sock"), store, Arrivals(store), orders.held)
     return Endpoint(store, fetcher.Fetcher(store, peers, orders), ports)
 
 

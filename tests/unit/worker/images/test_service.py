@@ -14,7 +14,7 @@ import pytest
 import uvloop
 
 from core.errors import NotFound, ResourceExhausted, Unavailable
-from core.model import ImageFetch
+from core.model import ContainerSpec, TaskSpec
 from tests.support.data.certificates import Issuer
 from tests.support.waiting import eventually
 from tests.unit.worker.images.image_nodes import ImageNodes, StoredImage, blob_of, image_nodes
@@ -206,14 +206,29 @@ async def test_node_tells_the_bytes_of_an_unfinished_blob_and_gives_up_a_silent_
 
     monkeypatch.setattr(source.store, "chunks", stopping_chunks)
     monkeypatch.setattr(peers, "SILENCE_LIMIT", 2.0)
-    monkeypatch.setattr(service, "SLOW_FETCH", 0)
-    monkeypatch.setattr(service, "CHECK_INTERVAL", 0.01)
+    spec = TaskSpec(container=ContainerSpec(image=image.reference))
     target.offer(image.order(3, 2))
+    assert target.service.progress(spec) is None
     fetch = asyncio.create_task(target.service.fetch(image.order(3, 2)))
     try:
-        reported = (ImageFetch(image.name, 65536),)
-        await eventually("the node reports", lambda: any(item.slow_fetches == reported for item in target.reports))
+        await eventually("bytes arrive", lambda: (found := target.service.progress(spec)) and found.stored == 65536)
+        assert target.service.progress(TaskSpec(container=ContainerSpec(image=WEB.reference))) is None
         with pytest.raises(Unavailable, match="cannot fetch blob"):
             await fetch
     finally:
         ended.set()
+
+
+async def test_node_tells_the_bytes_of_a_pull_from_a_registry(nodes: ImageNodes, monkeypatch) -> None:
+    node, spec = await nodes.add(2), TaskSpec(container=ContainerSpec(image="nginx:1"))
+    seen = []
+
+    async def pull(image: str, registry_auth: str, platform: str, on_bytes) -> str:
+        on_bytes(5000)
+        seen.append(node.service.progress(spec))
+        return image
+
+    monkeypatch.setattr(node.service._images, "pull", pull)
+    await node.service.pull("nginx:1", "")
+    assert [progress.stored for progress in seen] == [5000]
+    assert node.service.progress(spec) is None

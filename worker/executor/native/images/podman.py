@@ -8,11 +8,16 @@ downloads/  its temporary files
 import asyncio
 import json
 import shutil
+import tempfile
+from contextlib import suppress
 from pathlib import Path
 
 from core.files import make_private_folder, replace_private_file
 from worker.executor.native.images import tools
+from worker.images.local import OnBytes
 
+_COUNT_PERIOD = 1.0
+"""Seconds between two counts of a pull's bytes."""
 _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 _CONTAINERS_CONF = """\
 # Written by pyswarm for the boot {boot}.
@@ -73,6 +78,32 @@ class Podman:
         """Return podman's output."""
         return await tools.run(await self.command(), *arguments)
 
+    async def pull(self, *arguments: str, on_bytes: OnBytes) -> bytes:
+        """Return the output of `podman pull`.
+
+        Podman shows its progress only on a terminal. So the pull gets its own temporary folder, which is measured.
+        """
+        *environment, program = await self.command()
+        with tools.tool_errors():
+            folder = Path(tempfile.mkdtemp(dir=self._folder / "downloads"))
+        counting = asyncio.create_task(_count_bytes(folder, on_bytes))
+        try:
+            return await tools.run([*environment, f"TMPDIR={folder}", program], "pull", "--quiet", *arguments)
+        finally:
+            counting.cancel()
+            await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)
+
     def _prepare(self) -> list[str]:
         shutil.rmtree(self._folder / "downloads", ignore_errors=True)  # those of a killed daemon
         return podman_command(self._folder)
+
+
+async def _count_bytes(folder: Path, on_bytes: OnBytes) -> None:
+    while True:
+        await asyncio.sleep(_COUNT_PERIOD)
+        with suppress(OSError):  # podman has just removed a file
+            on_bytes(await asyncio.to_thread(_size_of, folder))
+
+
+def _size_of(folder: Path) -> int:
+    return sum(path.stat().st_size for path in folder.rglob("*") if path.is_file())

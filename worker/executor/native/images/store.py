@@ -15,7 +15,7 @@ from worker.executor.native.images.catalog import Catalog, Entry, Image
 from worker.executor.native.images.layers import PodmanLayers
 from worker.executor.native.images.names import full_name, has_platform
 from worker.executor.native.images.podman import Podman
-from worker.images.local import LocalImage, Unused
+from worker.images.local import LocalImage, OnBytes, Unused, ignore_bytes
 from worker.task_errors import TaskError
 
 CLEANING_SECONDS = 300.0
@@ -99,13 +99,13 @@ class NativeImages:
     async def ids(self) -> Collection[str]:
         return [entry.id for entry in await self._catalog.entries()]
 
-    async def pull(self, image: str, registry_auth: str, platform: str = "") -> str:
+    async def pull(self, image: str, registry_auth: str, platform: str = "", on_bytes: OnBytes = ignore_bytes) -> str:
         name, wanted = full_name(image), [f"--platform={platform}"] if platform else []
         async with self._deleting:
             self._pulls += 1
         try:
             with tools.registry_options(name, registry_auth) as options:
-                output = await self._podman.run("pull", "--quiet", *options, *wanted, f"docker://{name}")
+                output = await self._podman.pull(*options, *wanted, f"docker://{name}", on_bytes=on_bytes)
             image_id = f"sha256:{output.decode().split()[-1]}"
             with tools.tool_errors():
                 make_private_folder(self._pulled)

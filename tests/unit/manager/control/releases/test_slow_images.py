@@ -1,50 +1,57 @@
 """Time limits wait for a node that receives its image over a thin line."""
 
+from dataclasses import replace
 from functools import partial
 
 import pytest
 
-from core.docker.images import reference_of
-from core.model import TaskState, UpdateOrder
+from core.clock import SECOND
+from core.model import Task, TaskState, TaskStatus, UpdateOrder
 from core.settings.releases import State
 from tests.support.memory.releases import release_of, server
 from tests.support.memory.stage import make_node
-from tests.support.memory.stored_images import fetch_slowly, image_spec, push_to
 from tests.unit.manager.control.releases.site import Site, app
 
-IMAGE = image_spec("web", 2)
+CLOCK_ERROR = 3600 * SECOND
+"""By so much the node's clock is ahead."""
 
 
-def with_image() -> tuple[Site, str]:
-    shop = Site()
-    return shop, shop.write(lambda tx: push_to(tx, IMAGE, "node-0", shop.now))
+def fetch_slowly(shop: Site, service_id: str, minutes: int) -> Task:
+    """Let the time pass while the service's new task reports that its image arrives. Return the task."""
+    (task,) = (task for task in shop.live(service_id) if task.status.state < TaskState.RUNNING)
+    for _ in range(minutes // 2):
+        shop.wait(120)
+        now = shop.now + CLOCK_ERROR
+        shop.report_status(task.node_id, task.id, TaskStatus(now, TaskState.PREPARING, fetched_at=now))
+    return shop.store.task(task.id)
 
 
 @pytest.mark.parametrize("service", [server, partial(app, host="shop.test")], ids=["rolling", "switch"])
 @pytest.mark.parametrize("arrives", [True, False])
 def test_release_fails_only_ten_minutes_after_the_last_bytes(service, arrives: bool):
-    shop, image_id = with_image()
+    shop = Site()
     shop.deploy(service("web", "web:1"))
-    shop.send(service("web", reference_of(IMAGE)))
+    shop.send(service("web", "web:2"))
     web = shop.named("web")
     assert (web.trial is not None) == (service is not server)
-    (new,) = (task for task in shop.live(web.id) if task.status.state < TaskState.RUNNING)
-    shop.report(new.id, TaskState.PREPARING)
-    fetch_slowly(shop, image_id, minutes=15)
+    new = fetch_slowly(shop, web.id, minutes=16)
     shop.change_leader()
     shop.wait(400)
     assert release_of(shop, 2).state == State.RUNNING
     if not arrives:
+        delayed = replace(new.status, timestamp=shop.now + CLOCK_ERROR, err="the engine does not answer")
+        shop.report_status(new.node_id, new.id, delayed)
         shop.wait(300)
     assert shop.finish(2).state == (State.SUCCEEDED if arrives else State.REVERTED)
 
 
 def test_rebalance_fails_only_ten_minutes_after_the_last_bytes():
-    shop, image_id = with_image()
-    shop.deploy(server("web", reference_of(IMAGE), replicas=4))
+    shop = Site()
+    shop.deploy(server("web", "web:1", replicas=4))
     shop.put_node(make_node("far"))
     web = shop.rebalance(shop.named("web").id, 1, UpdateOrder.START_FIRST)
-    fetch_slowly(shop, image_id, minutes=15)
+    fetch_slowly(shop, web.id, minutes=16)
+    shop.wait(590)
     assert not shop.service(web.id).rebalance.completed_at
-    shop.wait(601)
+    shop.wait(11)
     assert "no task could be moved" in shop.service(web.id).rebalance.error

@@ -1,8 +1,4 @@
-"""Decides how long a push waits for the copies of its image. Times are seconds of a monotonic clock.
-
-A holder gives up a silent source by itself, and reports that. So a holder that does not tell its progress counts as
-working: it may be too old for that, or the copy itself may fill its link.
-"""
+"""Decides how long a push waits for the copies of its image. Times are seconds of a monotonic clock."""
 
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
@@ -11,15 +7,21 @@ STUCK = 5.0
 """A push fails after this many seconds in which no holder is expected to complete its copy."""
 SILENCE = 120.0
 """A push fails if each holder has told the same number of bytes for this many seconds."""
+_COPY_TIMES = 2
+"""A holder that does not tell its bytes, as up to version 0.6.0, counts as working for this many copy times."""
 
 
 class _Count(NamedTuple):
-    stored: int
+    stored: int | None
+    """None if the holder has never told it."""
     since: float
 
 
 class PushWatch:
-    def __init__(self, now: float) -> None:
+    """`copy_time` is the time after which a holder is late."""
+
+    def __init__(self, copy_time: float, now: float) -> None:
+        self._untold_limit = max(SILENCE, _COPY_TIMES * copy_time)
         self._copying: Collection[str] = ()
         self._expected_at = now
         self._counts: dict[str, _Count] = {}
@@ -33,12 +35,13 @@ class PushWatch:
 
     def note_stored(self, stored: Mapping[str, int], now: float) -> None:
         """Take the bytes that holders have, by node id. A number also changes when a broken transfer begins again."""
-        for node_id, count in stored.items():
-            known = self._counts.get(node_id)
-            if known is None or known.stored != count:
+        for node_id in self._copying:
+            count = stored.get(node_id)
+            known = self._counts.setdefault(node_id, _Count(count, now))
+            if count is not None and count != known.stored:
                 self._counts[node_id] = _Count(count, now)
                 self._stalled.discard(node_id)
-            elif now >= known.since + SILENCE:
+            elif now >= known.since + (self._untold_limit if count is None else SILENCE):
                 self._stalled.add(node_id)
 
     def has_failed(self, now: float) -> bool:

@@ -5,6 +5,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 
+from core.clock import SECOND
 from core.docker.images import MAX_MANIFEST, check_name, cluster_reference
 from core.errors import AlreadyExists, InvalidArgument, NotFound, Unavailable
 from core.model import AddedImage, Blob, Image, ImageSpec
@@ -46,7 +47,7 @@ async def push(node: NodeApi, name: str, tag: str, digest: str, labels: Mapping[
     spec = known.spec if known is not None and is_stored else await _collect(node, view, name, digest)
     added = await cluster.add_image(replace(spec, labels=labels), node.status().node_id)
     try:
-        await _wait_for_copies(node, added.id)
+        await _wait_for_copies(node, added.id, holders.copy_time(spec) / SECOND)
     except Unavailable as error:
         if not added.warnings:
             raise
@@ -93,9 +94,9 @@ async def _collect(node: NodeApi, view: View, name: str, digest: str) -> ImageSp
     return spec
 
 
-async def _wait_for_copies(node: NodeApi, image_id: str) -> None:
+async def _wait_for_copies(node: NodeApi, image_id: str, copy_time: float) -> None:
     clock = asyncio.get_running_loop().time
-    watch = PushWatch(clock())
+    watch = PushWatch(copy_time, clock())
     asked_at = clock()
     while True:
         view, _ = await node.control().read_state()

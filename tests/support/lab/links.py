@@ -55,13 +55,16 @@ def put_behind_nat(host: Host) -> None:
 
 
 @contextmanager
-def far_away(name: str, milliseconds: float, loss: float = 0.0, rate: float = math.inf) -> Iterator[None]:
+def far_away(
+    name: str, milliseconds: float, loss: float = 0.0, rate: float = math.inf, queue: float = 0.2
+) -> Iterator[None]:
     """Add to the host's round trip to all others, and lose the share `loss` of its packets in each direction.
 
-    `rate` limits the bytes per second. The delays of two far hosts add up. A boot of the host ends the effect.
+    `rate` limits the bytes per second, and packets wait for it for up to `queue` seconds.
+    The delays of two far hosts add up. A boot of the host ends the effect.
     """
     bridge, near_end, far_end = f"{name}-far", f"{name}-tap0", f"{name}-tap1"
-    arguments = (near_end, far_end, str(milliseconds / 2000), str(loss), str(rate))
+    arguments = (near_end, far_end, str(milliseconds / 2000), str(loss), str(rate), str(queue))
     # With the usual priority, a busy machine would add its own delays.
     command = ["ip", "netns", "exec", _SWITCH, "nice", "-n-15", sys.executable, slow_line.__file__, *arguments]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as line, ExitStack() as undo:

@@ -93,6 +93,7 @@ class BulkPort:
         try:
             async with asyncio.timeout(CONNECT_LIMIT * self._credentials.timeout_factor):
                 with await relay_port.connect(peer.node_id, peer.address, self._port) as sock:
+                    _prefer_bbr(sock)
                     await asyncio.get_running_loop().sock_sendall(sock, _preamble(peer.ticket))
                     return sock.dup()
         except OSError as error:
@@ -127,10 +128,21 @@ class BulkPort:
             for file in files:
                 sock = socket.socket(fileno=file)
                 sock.set_inheritable(False)
+                _prefer_bbr(sock)
                 try:
                     self._expected[preamble].put_nowait(sock)
                 except (KeyError, asyncio.QueueFull):
                     sock.close()
+
+
+def _prefer_bbr(sock: socket.socket) -> None:
+    """Send with BBR if the kernel offers it.
+
+    CUBIC and Reno fill the queue of a line until it overflows. On a thin line that takes seconds to drain, and the
+    node's session with the leader breaks.
+    """
+    with suppress(OSError):
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, b"bbr")
 
 
 def _preamble(ticket: str) -> bytes:

@@ -2,18 +2,29 @@
 
 import asyncio
 import time
-from collections.abc import Iterable
+from collections.abc import AsyncIterator, Iterable
+from contextlib import asynccontextmanager
 from random import Random
+from weakref import WeakValueDictionary
 
 from core.backoff import Backoff
 from core.errors import Unavailable
 from core.model import Blob, ImageOrder, ImageSource
+from worker.images.arrivals import Arrivals
 from worker.images.orders import Orders
 from worker.images.peers import Busy, Peers
 from worker.images.shared_calls import SharedCalls
 from worker.images.store import BlobStore
 
 PARALLEL_FETCHES = 6
+LEAST_RATE = 100_000
+"""A further blob of an image is fetched only while each of the others gets so many bytes per second.
+
+Several connections overfill the queue of a thin line, so that the node's session with the leader breaks. With BBR, each
+keeps a dozen packets in flight, however slow the line is."""
+_SMALL_BLOB = 100_000
+"""A blob of at most so many bytes needs no turn: it has arrived before its rate is known."""
+_POLL = 0.01
 ROUNDS = 4
 """How often each source is tried. A new holder may get its order later than the node that asks it."""
 AVOID_SECONDS = 60.0
@@ -23,12 +34,16 @@ AVOID_SECONDS = 60.0
 class Fetcher:
     """The methods raise ResourceExhausted if the disk is full, and Unavailable if no holder delivers a blob."""
 
-    def __init__(self, store: BlobStore, peers: Peers, orders: Orders) -> None:
+    def __init__(self, store: BlobStore, peers: Peers, arrivals: Arrivals, orders: Orders) -> None:
         self._store = store
         self._peers = peers
+        self._arrivals = arrivals
         self._orders = orders
         self._calls: SharedCalls[None] = SharedCalls()
         self._slots = asyncio.Semaphore(PARALLEL_FETCHES)
+        self._queues = WeakValueDictionary[str, asyncio.Lock]()
+        """By image id."""
+        self._large_fetches: set[Blob] = set()
         self._failed_at: dict[str, float] = {}
 
     async def fetch(self, order: ImageOrder, blob: Blob) -> None:
@@ -51,7 +66,7 @@ class Fetcher:
             return
         backoff, rounds = Backoff(Random(), first=0.25, limit=4.0), 0
         while True:
-            async with self._slots:
+            async with self._turn(order, blob), self._slots:
                 errors = await self._try_sources(self._orders.latest(order), blob)
             if errors is None:
                 self._store.expire(blob.digest)
@@ -61,6 +76,23 @@ class Fetcher:
                 reasons = "; ".join(error.message for error in errors) or "no other node holds the image"
                 raise Unavailable(f"cannot fetch blob {blob.digest[:19]}: {reasons}")
             await asyncio.sleep(backoff.next())
+
+    @asynccontextmanager
+    async def _turn(self, order: ImageOrder, blob: Blob) -> AsyncIterator[None]:
+        """Wait until the line has room for one more blob of the image, and count the blob during the block."""
+        if blob.size > _SMALL_BLOB:
+            async with self._queues.setdefault(order.image_id, asyncio.Lock()):
+                while not self._has_room(order):  # noqa: ASYNC110 - threads count the bytes
+                    await asyncio.sleep(_POLL)
+            self._large_fetches.add(blob)
+        try:
+            yield
+        finally:
+            self._large_fetches.discard(blob)
+
+    def _has_room(self, order: ImageOrder) -> bool:
+        arrivals = (self._arrivals.get(blob.digest) for blob in self._large_fetches if blob in order.blobs)
+        return all(arrival is not None and arrival.rate() >= LEAST_RATE for arrival in arrivals)
 
     async def _try_sources(self, order: ImageOrder, blob: Blob) -> list[Unavailable] | None:
         """Return None after a success, else the error of each source."""

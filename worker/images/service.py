@@ -66,7 +66,7 @@ class ImageService:
         self.downloads = Downloads(credentials.identity.node_id, images, layers, self.store)
         self._arrivals = Arrivals(self.store)
         self._peers = Peers(credentials, port, self.store, self._arrivals, self._orders.held)
-        self._fetcher = Fetcher(self.store, self._peers, self._orders)
+        self._fetcher = Fetcher(self.store, self._peers, self._arrivals, self._orders)
         self._endpoint = Endpoint(self.store, self._fetcher)
         self._copies = EngineCopies(images, self._endpoint, self._changed.set)
         self._holder = Holder(self.store, self._fetcher, self._orders, self._changed.set)

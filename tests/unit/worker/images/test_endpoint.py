@@ -37,8 +37,9 @@ def new_endpoint(folder: Path, *ports: int) -> Endpoint:
         with store.writer(blob.digest, blob.size) as writer:
             writer.write(data)
             writer.commit()
-    peers = Peers(credentials, BulkPort(credentials, folder / "relay.sock"), store, Arrivals(store), orders.held)
-    return Endpoint(store, fetcher.Fetcher(store, peers, orders), ports)
+    arrivals = Arrivals(store)
+    peers = Peers(credentials, BulkPort(credentials, folder / "relay.sock"), store, arrivals, orders.held)
+    return Endpoint(store, fetcher.Fetcher(store, peers, arrivals, orders), ports)
 
 
 @pytest.fixture

@@ -232,3 +232,29 @@ async def test_node_tells_the_bytes_of_a_pull_from_a_registry(nodes: ImageNodes,
     await node.service.pull("nginx:1", "")
     assert [progress.stored for progress in seen] == [5000]
     assert node.service.progress(spec) is None
+
+
+@pytest.mark.parametrize(("first_bytes", "is_parallel"), [(65536, False), (CHUNK, True)])
+async def test_blobs_are_fetched_together_only_on_a_fast_line(nodes, monkeypatch, first_bytes, is_parallel) -> None:
+    source, target = await nodes.add(2, relay=True), await nodes.add(3)
+    layers = [random.randbytes(2 * CHUNK) for _ in range(3)]
+    image, begun, goes_on = StoredImage("layers", *layers, b"small"), [], threading.Event()
+    await source.hold(image)
+
+    def pausing_chunks(digest: str) -> Iterator[bytes]:
+        data = next(data for blob, data in image.contents.items() if blob.digest == digest)
+        begun.append(digest)
+        yield data[:first_bytes]
+        goes_on.wait()
+        yield data[first_bytes:]
+
+    monkeypatch.setattr(source.store, "chunks", pausing_chunks)
+    fetch = asyncio.create_task(target.service.fetch(image.order(3, 2)))
+    try:
+        expected = len(image.blobs) if is_parallel else len(image.blobs) - 2
+        await eventually("the transfers begin", lambda: len(begun) >= expected)
+        await asyncio.sleep(0.2)
+        assert len(begun) == expected
+    finally:
+        goes_on.set()
+    await fetch

@@ -25,6 +25,7 @@ UNTESTED |= {
     "/events",
     "/secrets/create",
     "/configs/create",
+    "/pyswarm/batch",
     "/pyswarm/restore",
     "/pyswarm/reconnect",
     "/pyswarm/recovery",

@@ -11,6 +11,7 @@ import click
 from click.core import ParameterSource
 
 from core.errors import AlreadyExists, InvalidArgument
+from core.model.tunnels import ENCRYPT_COMMAND
 from core.units import format_duration
 from pyswarm.cli.cluster.encryption import wants_encryption
 from pyswarm.cli.cluster.options import (
@@ -22,7 +23,7 @@ from pyswarm.cli.cluster.options import (
     packages_option,
 )
 from pyswarm.cli.context import select_context
-from pyswarm.cli.output.printing import print_text
+from pyswarm.cli.output.printing import print_text, print_warnings
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.host import context_name, has_host_flag
 from pyswarm.cli.parsing.options import PERIOD, Choice
@@ -46,6 +47,8 @@ def init_through_ssh(ctx: click.Context, host: str, package: Path | None, name: 
         is_new = node.init(partial(_init_flags, ctx), ctx.params["data_path_port"], ctx.params["force_new_cluster"])
         if is_new and ctx.params["autolock"]:
             print_text(node.unlock_key_text())
+        if not is_new and ctx.params["encrypt_networks"]:
+            print_warnings([f"--encrypt-networks is for a new cluster: `{ENCRYPT_COMMAND}` converts a running one"])
         node.let_user_open_socket()
     use_host(ctx, name, address, is_new)
     click.echo("To add hosts, run `pyswarm node add root@HOST`.")

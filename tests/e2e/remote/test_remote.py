@@ -64,7 +64,9 @@ def test_node_add_makes_a_host_ready_and_a_second_call_changes_nothing(cluster, 
         other_role = laptop.run(*add, "--role", "manager")
         assert (other_role.exit, f"`pyswarm -H {m1.url} node promote {node['ID']}`" in other_role.stderr) == (1, True)
 
-        assert "nothing was changed" in laptop.pyswarm("init", "--ssh", "root@m1").stderr
+        repeated = laptop.pyswarm("init", "--ssh", "root@m1", "--encrypt-networks").stderr
+        assert "nothing was changed" in repeated
+        assert "`pyswarm update --encrypt-networks` converts a running one" in repeated
         assert "w2" in laptop.pyswarm("node", "ls").stdout
         worker = laptop.run("init", "--ssh", "root@w2")
         assert (worker.exit, "it is a worker of a cluster" in worker.stderr) == (1, True)

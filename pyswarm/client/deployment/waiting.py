@@ -36,7 +36,7 @@ def wait_for_services(
 
     Raise OperationFailed with the reasons if a service fails, or after `timeout` nanoseconds. If `timeout` is 0,
     there is no limit. If `timeout` is None, the limit is DEFAULT_TIMEOUT, or FAILURE_TIMEOUT for failing tasks.
-    The default limit of a service begins again while it has a canary, whose steps can take any time.
+    The default limit of a service begins again while it has a canary or its image arrives. Both can take any time.
     """
     limit = DEFAULT_TIMEOUT if timeout is None else timeout
     show = reporter.start_progress()
@@ -58,7 +58,7 @@ def wait_for_services(
             return math.inf
         start = begin
         if timeout is None:
-            starts = [service.canary_seen_at or begin for service in services if not service.done]
+            starts = [service.busy_at or begin for service in services if not service.done]
             start = min(starts, default=begin)
         return start + limit / SECOND - time.monotonic()
 

@@ -38,8 +38,9 @@ class ServiceProgress:
     """The text of the last line."""
     verification: Verification = field(default_factory=lambda: Verification(list), init=False)
     """The caller replaces it with one that reads the service's findings."""
-    canary_seen_at: float = field(default=0.0, init=False)
-    """When the service was last seen with a canary, in seconds of a monotonic clock; 0 if never."""
+    busy_at: float = field(default=0.0, init=False)
+    """When the service last had a canary or got bytes of an image, in seconds of a monotonic clock; 0 if never."""
+    _fetched_at: int = field(default=0, init=False)
     _wait: Convergence | JobProgress | None = field(default=None, init=False)
     _is_open: bool = field(default=False, init=False)
     """Whether the service is a one-shot that has not completed."""
@@ -59,8 +60,10 @@ class ServiceProgress:
             self.text = runs_later
             return Line(self.name, self.text)
         report = self._verified_report(service, status, now)
-        if "Canary" in service:
-            self.canary_seen_at = now
+        fetched_at = status.get("FetchedAt", 0)
+        if "Canary" in service or fetched_at > self._fetched_at:
+            self.busy_at = now
+        self._fetched_at = fetched_at
 
         obstacle = service.get("Blocked", "")
         if not obstacle and report.done:

@@ -80,6 +80,7 @@ class ServiceStatus(TypedDict, total=False):
     UpdateFailure: str
     Awaits: str
     Rejections: int
+    FetchedAt: int
     Slots: list[Slot]
 
 

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Sequence
 from core.model import Explanation, NodeVerdict, Service, ServiceMode
 from manager.diagnosis import Finding
 from manager.diagnosis.status import ServiceStatus, Slot
+from manager.queries.images import last_fetch
 from manager.queries.tasks import is_dead
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_zero
@@ -69,6 +70,7 @@ def show_status(service: Service, status: ServiceStatus, with_slots: bool) -> ap
             UpdateFailure=status.update_failure,
             Awaits=status.awaits,
             Rejections=status.rejections,
+            FetchedAt=last_fetch(slot.task for slot in status.slots),
             Slots=_show_slots(service, status.slots) if with_slots else [],
         ),
     }

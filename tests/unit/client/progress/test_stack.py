@@ -134,3 +134,11 @@ def test_one_shot_fails_at_its_third_failure():
     assert not progress.error
     last_line(progress, one_shot(), [failed, failed, failed, task("ready", "ready")])
     assert progress.error == "failed 3 times: exit (1)"
+
+
+def test_service_is_busy_for_as_long_as_further_bytes_of_its_image_arrive():
+    progress = ServiceProgress("web")
+    status = managers_status(service(), [task("preparing")], NODES)
+    for now, fetched_at in ((10, 1), (20, 2), (30, 2)):
+        progress.line(service(), status | {"FetchedAt": fetched_at}, now)
+    assert progress.busy_at == 20

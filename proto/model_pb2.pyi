@@ -2435,9 +2435,7 @@ class PoolMove(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     TASK_IDS_FIELD_NUMBER: _builtins.int
-    DRAIN_FROM_FIELD_NUMBER: _builtins.int
     MOVED_AT_FIELD_NUMBER: _builtins.int
-    drain_from: _builtins.int
     moved_at: _builtins.int
     @_builtins.property
     def task_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
@@ -2445,12 +2443,11 @@ class PoolMove(_message.Message):
         self,
         *,
         task_ids: _abc.Iterable[_builtins.str] | None = ...,
-        drain_from: _builtins.int = ...,
         moved_at: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["drain_from", b"drain_from", "moved_at", b"moved_at", "task_ids", b"task_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["moved_at", b"moved_at", "task_ids", b"task_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2926,7 +2923,6 @@ class TaskStatus(_message.Message):
     HAS_WRITTEN_FIELD_NUMBER: _builtins.int
     IS_CONVERTING_FIELD_NUMBER: _builtins.int
     HAS_POOL_FIELD_NUMBER: _builtins.int
-    HAS_ROOM_FOR_SPARE_FIELD_NUMBER: _builtins.int
     EVICTED_MEMORY_FIELD_NUMBER: _builtins.int
     IS_HOST_OOM_FIELD_NUMBER: _builtins.int
     FETCHED_AT_FIELD_NUMBER: _builtins.int
@@ -2940,7 +2936,6 @@ class TaskStatus(_message.Message):
     has_written: _builtins.bool
     is_converting: _builtins.bool
     has_pool: _builtins.bool
-    has_room_for_spare: _builtins.bool
     evicted_memory: _builtins.int
     is_host_oom: _builtins.bool
     fetched_at: _builtins.int
@@ -2966,14 +2961,13 @@ class TaskStatus(_message.Message):
         has_written: _builtins.bool = ...,
         is_converting: _builtins.bool = ...,
         has_pool: _builtins.bool = ...,
-        has_room_for_spare: _builtins.bool = ...,
         evicted_memory: _builtins.int = ...,
         is_host_oom: _builtins.bool = ...,
         fetched_at: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "readiness", b"readiness"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "err", b"err", "evicted_memory", b"evicted_memory", "fetched_at", b"fetched_at", "has_pool", b"has_pool", "has_room_for_spare", b"has_room_for_spare", "has_written", b"has_written", "is_converting", b"is_converting", "is_host_oom", b"is_host_oom", "message", b"message", "ports", b"ports", "readiness", b"readiness", "shortage", b"shortage", "start_failed", b"start_failed", "started_at", b"started_at", "state", b"state", "timestamp", b"timestamp"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "err", b"err", "evicted_memory", b"evicted_memory", "fetched_at", b"fetched_at", "has_pool", b"has_pool", "has_written", b"has_written", "is_converting", b"is_converting", "is_host_oom", b"is_host_oom", "message", b"message", "ports", b"ports", "readiness", b"readiness", "shortage", b"shortage", "start_failed", b"start_failed", "started_at", b"started_at", "state", b"state", "timestamp", b"timestamp"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

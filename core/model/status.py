@@ -215,8 +215,6 @@ class PoolMove:
     """The early stop of a switch's old tasks that connection pools use. See `manager.control.releases.pools`."""
 
     task_ids: tuple[str, ...] = ()
-    drain_from: int = 0
-    """Their drain timeout counts from this time, so that the early stop cuts no request short."""
     moved_at: int = 0
     """When the last of them had stopped; 0 until then."""
 
@@ -328,8 +326,6 @@ class TaskStatus:
     """Whether the starting task has written, and does not listen yet."""
     has_pool: bool = False
     """Whether other containers have kept sending requests on open connections since the switch to new tasks."""
-    has_room_for_spare: bool = False
-    """With `has_pool`: whether the node has free memory for another such task."""
     evicted_memory: int = 0
     """The bytes that the task used, if its node has ended it for lack of memory; else 0."""
     is_host_oom: bool = False

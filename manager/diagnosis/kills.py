@@ -63,7 +63,7 @@ def of_killed_task(view: View, task: Task) -> Finding:
 
 
 def _last_kill(tasks: Iterable[Task]) -> Task | None:
-    """Return a killed task with the spec of the last stopped one. That may be a spare, which had no requests."""
+    """Return a killed task with the spec of the last stopped one. That one may have had no requests."""
     stopped = list(filter(_was_stopped, tasks))
     last = newest(stopped)
     if last is None:

@@ -155,7 +155,7 @@ class ReplicatedOrchestrator:
         else:
             plan = _keep_present(tx, service, filled, slots)
         if is_switched(service) and pool_move_of(service):
-            plan.missing.clear()  # the release has stopped old tasks, and decides which of them get a spare
+            plan.missing.clear()  # the release has stopped the old tasks with pools
         self._plans[service_id] = plan
         return len(slots)
 

@@ -141,9 +141,6 @@ def drain_timeout_of(view: View, task: Task) -> int:
     """
     service = view.service(task.service_id)
     timeout = settings_of(service.spec if service else task.spec).updates.drain_timeout
-    move = pool_move_of(service) if service else None
-    if move is not None and task.id in move.task_ids:
-        return timeout + max(0, move.drain_from - task.meta.updated_at)
     if not timeout:
         return 0
     is_awaited = any(is_live(other) and other.desired_state is TaskState.READY for other in neighbours(view, task))

@@ -25,11 +25,11 @@ from core.settings.service import settings_of
 from core.settings.stops import StopReason
 from manager.orchestrator.update_details import with_message, with_note
 from manager.orchestrator.update_status import config_of, roll_back
-from manager.queries.clients import is_switched, is_switching, pool_move_of
+from manager.queries.clients import is_switched, is_switching
 from manager.queries.conditions import RUNS, Condition, condition_of
 from manager.queries.releases import has_same_settings
 from manager.queries.route_owners import route_conflict
-from manager.queries.tasks import holds_slot, in_order, is_wanted, later_than, neighbours, new_task, replaces_tasks
+from manager.queries.tasks import is_wanted, neighbours, new_task, replaces_tasks
 from manager.state.store import Transaction, View
 from manager.stops.gate import stop
 
@@ -123,7 +123,6 @@ def promote(tx: Transaction, service: Service, reason: str, now: int) -> None:
 
 
 def _keep_new_tasks(tx: Transaction, service: Service) -> None:
-    _remove_unused_spares(tx, service)
     new_tasks = [task for task in tx.tasks_of_service(service.id) if task.is_on_trial and is_wanted(task)]
     if is_switching(service):
         _stop_old_tasks_without_clients(tx, service, {task.slot for task in new_tasks})
@@ -171,26 +170,10 @@ def undo_trial(tx: Transaction, service: Service, failure: UpdateFailure, now: i
 
 def stop_new_tasks(tx: Transaction, service: Service) -> None:
     """Stop the tasks on trial. Those that have to stay become ordinary tasks, which a rolling update replaces."""
-    _remove_unused_spares(tx, service)
     on_trial = [task for task in tx.tasks_of_service(service.id) if task.is_on_trial]
     staying = [task for task in on_trial if stop(tx, task, _reason_to_end(service))]
     for task in staying:
         _take_slot(tx, task)
-
-
-def spares_of(view: View, task: Task) -> list[Task]:
-    """Return the later tasks in the slot of an old task with a pool. A leaving task has replacements instead."""
-    if not holds_slot(task):
-        return []
-    return list(later_than(task, in_order(neighbours(view, task))))
-
-
-def _remove_unused_spares(tx: Transaction, service: Service) -> None:
-    """Remove the spares of old tasks that still run, so that no slot has two tasks after the trial."""
-    move = pool_move_of(service)
-    for task in filter(None, map(tx.task, move.task_ids if move else ())):
-        for spare in spares_of(tx, task):
-            stop(tx, spare, StopReason.NOT_NEEDED, removes=True)
 
 
 def _take_slot(tx: Transaction, new: Task) -> None:

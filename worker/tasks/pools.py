@@ -4,11 +4,8 @@ import asyncio
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 
-import psutil
-
 from core.errors import FailedPrecondition
 from core.linux import tcp_connections
-from core.linux.memory import read_memory
 from core.linux.tcp_connections import Connection
 from core.model import Task, TaskState
 from worker.network.namespace import call_inside
@@ -19,8 +16,6 @@ PERIOD = 1.0
 """Seconds between two readings of the connections."""
 _FEWEST_REUSES = 2
 """So many readings must find a reused connection. A single one may be the end of a handshake, or a rare probe."""
-_MEMORY_FACTOR = 2
-"""Spares need this multiple of the old tasks' memory to be free, because the new tasks still grow."""
 
 
 def switched_clients(networks: Iterable[KnownNetwork], task: Task) -> set[str]:
@@ -80,7 +75,6 @@ class PoolWatch:
     async def check(self) -> None:
         networks = self._networks()
         earlier, self._reuses = self._reuses, {}
-        pooled: dict[TaskManager, int] = {}
         for manager in list(self._tasks.values()):
             container = manager.status.container
             if container is None or manager.must_stop or manager.status.state is not TaskState.RUNNING:
@@ -93,11 +87,7 @@ class PoolWatch:
             if not reuses.is_pool:
                 reuses.add_reading(await asyncio.to_thread(_connections_of, container.pid), clients)
             if reuses.is_pool:
-                pooled[manager] = container.pid
-        if not all(manager.status.has_pool for manager in pooled):
-            has_room = await asyncio.to_thread(_has_memory_for_copies, pooled.values())
-            for manager in pooled:
-                manager.report_pool(has_pool=True, has_room_for_spare=has_room)
+                manager.report_pool(has_pool=True)
 
 
 def _connections_of(pid: int) -> list[Connection]:
@@ -105,17 +95,3 @@ def _connections_of(pid: int) -> list[Connection]:
     with suppress(OSError, FailedPrecondition), call_inside(pid, tcp_connections.open_socket) as sock:
         return tcp_connections.incoming_connections(sock, pid)
     return []
-
-
-def _has_memory_for_copies(pids: Iterable[int]) -> bool:
-    """Return whether these processes and their children fit once more. Most services reserve no memory."""
-    processes = []
-    for pid in pids:
-        with suppress(psutil.Error):
-            first = psutil.Process(pid)
-            processes += [first, *first.children(recursive=True)]
-    used = 0
-    for process in processes:
-        with suppress(psutil.Error):
-            used += process.memory_info().rss
-    return read_memory().available >= _MEMORY_FACTOR * used

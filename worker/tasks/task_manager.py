@@ -136,11 +136,10 @@ class TaskManager:
         self._released = True
         self._run_next_step()
 
-    def report_pool(self, has_pool: bool, has_room_for_spare: bool = False) -> None:
+    def report_pool(self, has_pool: bool) -> None:
         """Report a change of `TaskStatus.has_pool` while the task runs."""
         if has_pool != self.status.has_pool and self.status.state is TaskState.RUNNING:
-            status = replace(self.status, has_pool=has_pool, has_room_for_spare=has_room_for_spare)
-            self._set_status(replace(status, timestamp=self._clock.now()))
+            self._set_status(replace(self.status, has_pool=has_pool, timestamp=self._clock.now()))
 
     def report_fetch(self) -> None:
         """Report that the task's images are arriving."""

@@ -197,7 +197,7 @@ class ServiceJudge:
             return ReleaseCause(Cause.NO_PROGRESS, message, self._member.name)
         if not self._is_first:  # in a new stack, the database may still start
             for item in self._status.findings:
-                if _is_error(item, Code.NOT_READY) and item.task is not None and not self._is_spare(item.task):
+                if _is_error(item, Code.NOT_READY) and item.task is not None:
                     return self._cause_in(Cause.NOT_READY, item)
         for task in self._without_port():
             if self._is_late(self._ready_at(task)) and task.status.readiness is not None:
@@ -356,9 +356,6 @@ class ServiceJudge:
 
     def _cause_in(self, code: Cause, finding: Finding) -> ReleaseCause:
         return ReleaseCause(code, finding.message, self._member.name, finding.task.id if finding.task else "")
-
-    def _is_spare(self, task: Task) -> bool:
-        return self._move is not None and not task.is_on_trial
 
     def _is_new(self, task: Task) -> bool:
         return not 0 < task.meta.created_at < self._sent_at

@@ -106,7 +106,7 @@ def _advance_running(
         return None
     hand_over(tx, release, [name for name, verdict in verdicts.items() if verdict.progress not in READY])
     withdraw_names(tx, release, verdicts)
-    move_pools(tx, release, verdicts, leader.ids, now)
+    move_pools(tx, release, verdicts, now)
     give_room(tx, _stored(tx, release), now)
     if tx.mark > mark or leader.watches is None:
         return None

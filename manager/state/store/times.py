@@ -49,7 +49,7 @@ MOVED: Mapping[type, tuple[str, ...]] = {
     Node: ("returned_at", "engine_returned_at"),
     NodeStatus: ("down_since", "probation_end"),
     Notifier: ("sent_at",),
-    PoolMove: ("drain_from", "moved_at"),
+    PoolMove: ("moved_at",),
     Rebalance: ("started_at", "progress_at", "completed_at"),
     Release: ("ended_at",),
     ReleaseMark: ("at",),

@@ -4,7 +4,6 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-import yaml
 
 from tests.e2e.gallery.changes import Source, write
 from tests.e2e.gallery.programs import GRPCIO, SERVERS, cluster_with, grpc_front, grpc_server
@@ -21,12 +20,6 @@ WriteFiles = Callable[[Shop, str, bool], None]
 
 def grpc_channel(shop: Shop, version: str, is_broken: bool) -> None:
     shop.write({"web": grpc_front("backend"), "backend": grpc_server(version, ["Browse"] if is_broken else [])})
-
-
-def slow_grpc_channel(shop: Shop, version: str, is_broken: bool) -> None:
-    server = grpc_server(version, ["Browse"] if is_broken else [])
-    slow_start = {"command": ["sh", "-c", "sleep 8; exec python3 server.py"]}
-    shop.write({"web": grpc_front("backend"), "backend": server | slow_start})
 
 
 def keep_alive_pool(shop: Shop, version: str, is_broken: bool) -> None:
@@ -47,13 +40,6 @@ def shop(cluster: Cluster, tmp_path: Path) -> Iterator[Shop]:
     shop.run("rm", "shop")
 
 
-def allow_slow_spare(shop: Shop) -> None:
-    """Prolong the monitor period, in which the spare must get ready. The revert comes no later for it."""
-    services = yaml.safe_load((shop.folder / "compose.yaml").read_text())["services"]
-    services["backend"]["deploy"] = {"update_config": {"monitor": "3m"}}
-    shop.write(services)
-
-
 def release(shop: Shop, before: str, after: str, exit_code: int) -> tuple[str, list[str]]:
     """Deploy the files under steady requests. Return the output and the failed requests."""
     with steady_requests(shop.cluster.host("m1").address, path="/orders") as requests:
@@ -65,8 +51,8 @@ def release(shop: Shop, before: str, after: str, exit_code: int) -> tuple[str, l
     return output, requests.failures
 
 
-@pytest.mark.parametrize("write_files", [grpc_channel, slow_grpc_channel, keep_alive_pool])
-def test_watch_sees_the_pool_and_a_spare_takes_it_back(shop: Shop, write_files: WriteFiles) -> None:
+@pytest.mark.parametrize("write_files", [grpc_channel, keep_alive_pool])
+def test_watch_sees_the_pool_and_a_revert_takes_it_back(shop: Shop, write_files: WriteFiles) -> None:
     write_files(shop, "v1", False)
     shop.run(*DEPLOY)
     shop.wait_until_open("backend")
@@ -78,11 +64,5 @@ def test_watch_sees_the_pool_and_a_spare_takes_it_back(shop: Shop, write_files: 
     assert len(shop.running("backend")) == 1
 
     write_files(shop, "v3", True)
-    allow_slow_spare(shop)
-    (pooled,) = shop.cluster.running("shop_backend")
     release(shop, "v2", "v2", exit_code=1)
     wait_for("the new task has stopped", lambda: len(shop.running("backend")) == 1)
-    (spare,) = shop.cluster.running("shop_backend")
-    stopped = shop.cluster.api("m1").get(f"/tasks/{pooled['ID']}")
-    assert spare["ID"] != stopped["ID"]
-    assert spare["Status"]["Timestamp"] < stopped["Status"]["Timestamp"], "no spare ran when the old task stopped"

@@ -82,7 +82,7 @@ def test_the_simulation_of_full_disks_excuses_tasks() -> None:
 @pytest.mark.nightly
 def test_the_simulation_of_switches_has_all_steps() -> None:
     missing = {"switch kept", "switched back", "handed over", "outage by a fault", Cause.ERRORS, Cause.CANCELLED}
-    missing |= {"pool moved with a spare", "pool moved without a spare"}
+    missing |= {"pool moved"}
     for seed in range(20):
         missing -= SwitchSimulation(seed).run().keys()
         if not missing:

@@ -192,13 +192,9 @@ class SimAgent:
         pooled = {peer.task_id for peer in peers if peer.serves_old_clients}
         for task_id, held in self.held.items():
             if held.status.state is TaskState.RUNNING and held.status.has_pool != (task_id in pooled):
-                has_room = self._has_room_for_spare(held.task)
-                held.status = replace(held.status, has_pool=task_id in pooled, has_room_for_spare=has_room)
+                held.status = replace(held.status, has_pool=task_id in pooled)
                 if self.connected:
                     self._report(task_id)
-
-    def _has_room_for_spare(self, task: Task) -> bool:
-        return task.slot != 2
 
     def report_volumes(self, report: NodeVolumes, session: int) -> None:
         """The leader stores these reports apart from those of tasks, so one may overtake the other."""

@@ -4,7 +4,7 @@
   The silence of a node is no such fault.
 - In a switch or a rename, an address never leads to two versions at once.
 - The route and the published port lead to the same tasks.
-- In a switch, only an old task with a pool stops: once its spare runs, or after the monitor period.
+- In a switch, only an old task with a pool stops: after the monitor period.
 - No running task is restarted that has the version which its service should have, as after the revert of a switch.
 """
 
@@ -148,11 +148,9 @@ class ClientRules:
         assert is_surplus or not is_current, f"{task.id} is restarted, although it has the version of its service"
 
     def _check_pool_move(self, task: Task, service: Service) -> None:
-        others = filter(is_live, self._store.tasks_of_slot(service.id, task.slot))
-        has_spare = any(not other.is_on_trial and other.status.state is TaskState.RUNNING for other in others)
         is_due = task.meta.updated_at >= monitor_end(self._store, service)
-        assert has_spare or is_due, f"the old task {task.id} stops early without a spare"
-        self._outcomes["pool moved with a spare" if has_spare else "pool moved without a spare"] += 1
+        assert is_due, f"the old task {task.id} stops before the end of the monitor period"
+        self._outcomes["pool moved"] += 1
 
 
 def _ids(tasks: Iterable[Task]) -> list[str]:

@@ -1,6 +1,5 @@
 """A simulated node that keeps its images, checks readiness, and runs the stack's programs."""
 
-from collections.abc import Callable
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -33,8 +32,6 @@ class MixedAgent(SimAgent):
         super().__init__(world, node_id, description)
         self._containers = world.containers
         self._unreported: set[str] = set()
-        self.free_places: Callable[[], int] | None = None
-        """Returns for how many further tasks the node has memory. None if it has enough."""
 
     @property
     def is_away(self) -> bool:
@@ -56,11 +53,6 @@ class MixedAgent(SimAgent):
     def _stop_container(self, task_id: str) -> None:
         self._containers.end(task_id, End.STOPPED)
         super()._stop_container(task_id)
-
-    def _has_room_for_spare(self, task: Task) -> bool:
-        promised = sum(held.status.has_pool and held.status.has_room_for_spare for held in self.held.values())
-        has_memory = self.free_places is None or self.free_places() > promised
-        return has_memory and super()._has_room_for_spare(task)
 
     def _report(self, task_id: str) -> None:
         """Report only the last of the states that a task passes at one instant, which saves log entries."""

@@ -1,6 +1,5 @@
 """Nodes with little memory. An undisturbed good release exceeds it only if its plan has said so."""
 
-from functools import partial
 from random import Random
 
 from core.model import Task
@@ -26,7 +25,6 @@ class Memory:
     def make_tight(self, rng: Random) -> None:
         for node in self._world.view.nodes():
             self._places[node.id] = len(self._holders(node.id)) + rng.choice([0, 0, 0, 1, 2])
-            self._world.agents[node.id].free_places = partial(self._free_places, node.id)
 
     def measure(self) -> MemoryUse:
         self.is_disturbed |= self._world.has_active_release()

@@ -8,7 +8,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from core.linux.memory import Memory
 from core.model import ContainerStatus, NetworkPeer, NetworkService, NetworkSettings, Task, TaskState, TaskStatus
 from tests.unit.worker.executor.test_open_requests import Pair
 from worker.network.state import KnownNetwork
@@ -84,10 +83,3 @@ async def test_old_clients_siblings_and_other_networks_do_not_count(node: Node, 
     node.peers = [OLD, replace(CLIENT, **change)]
     await node.check_after(CALL, CALL, CALL)
     assert node.reports == []
-
-
-@pytest.mark.parametrize(("available", "has_room"), [(1 << 20, False), (1 << 40, True)])
-async def test_spare_needs_free_memory(node: Node, monkeypatch: pytest.MonkeyPatch, available: int, has_room: bool):
-    monkeypatch.setattr(pools, "read_memory", lambda: Memory(available, available))
-    await node.check_after(CALL, CALL, CALL)
-    assert [status.has_room_for_spare for status in node.reports] == [has_room]

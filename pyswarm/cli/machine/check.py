@@ -44,8 +44,8 @@ _FINDINGS = Listing(
 @click.option(
     "--encrypt-networks",
     is_flag=True,
-    help="Require what encrypted networks need: WireGuard, and its UDP port 7948 (default on a manager of a cluster "
-    "that was created with this flag).",
+    help="Require what encrypted networks need: WireGuard, and its UDP port 7948 instead of the data path port "
+    "(default on a manager of an encrypted cluster).",
 )
 @format_option
 @click.pass_obj
@@ -121,10 +121,8 @@ async def _findings(
     info = cast("api.Info", {} if engine is None else await engine_info(engine, seconds=30))
     manager_port, udp_port = node_ports(membership, engine_swarm.default_ports(info))
     peer = parse_host_port(remote, manager_port) if remote else None
-    vxlan = Port("UDP", data_path_port or udp_port)
-    ports = [*manager_ports(manager_port), RELAY, vxlan]
-    if encrypts:
-        ports.append(TUNNEL)
+    data_path = TUNNEL if encrypts else Port("UDP", data_path_port or udp_port)
+    ports = [*manager_ports(manager_port), RELAY, data_path]
 
     found = list(quick_findings(None if engine is None else info, state_dir, ports))
     if engine and info:
@@ -133,7 +131,7 @@ async def _findings(
     found += slow_findings(state_dir)
     found += encryption_findings(encrypts)
     if peer is not None:
-        found += [finding async for finding in peer_findings(peer, vxlan, encrypts)]
+        found += [finding async for finding in peer_findings(peer, data_path)]
     return found
 
 

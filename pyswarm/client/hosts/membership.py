@@ -8,6 +8,7 @@ from ipaddress import ip_address
 from core.errors import FailedPrecondition
 from core.host_addresses import is_ip_address
 from core.model.node_addresses import is_public
+from core.settings.network_options import is_encrypted
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.contexts import Contexts
 from pyswarm.client.data_path import data_path_warnings
@@ -104,7 +105,10 @@ class NewNode:
             self._wait_until_ready(client, node["ID"], role)
             return
         manager = manager_address(client)
-        self._prepare(facts, client.get("/swarm").get("DataPathPort", 0), manager)
+        networks = client.get("/networks", {"filters": {"scope": {"swarm": True}}})
+        encrypts = any(network.get("Ingress") and is_encrypted(network["Options"] or {}) for network in networks)
+        encryption = ("--encrypt-networks",) if encrypts else ()
+        self._prepare(facts, client.get("/swarm").get("DataPathPort", 0), *encryption, manager)
         self._report(f"joining as a {role}")
         token = client.get("/swarm")["JoinTokens"][role.capitalize()]
         self._shell.output(*self._shell.pyswarm("join", "--token", "-", *flags, manager), input=f"{token}\n".encode())
@@ -171,13 +175,13 @@ class NewNode:
             raise self._refusal(f"it is a {node['Spec']['Role']} of this cluster. To change that, run `{change}`.")
         return node
 
-    def _prepare(self, facts: Facts, data_path_port: int, *peer: str) -> None:
-        """Install what is missing, and run `pyswarm check`. Raises OperationFailed if it finds an error."""
+    def _prepare(self, facts: Facts, data_path_port: int, *arguments: str) -> None:
+        """Install what is missing, and run `pyswarm check` with `arguments`. Raises OperationFailed for an error."""
         install(self._shell, facts, self._package, self._executor, self._report)
         self._report("checking the host")
         port = ("--data-path-port", str(data_path_port)) if data_path_port else ()
         executor = ("--executor", self._executor) if self._executor else ()
-        done = self._shell.run(*self._shell.pyswarm("check", "--format", "json", *executor, *port, *peer))
+        done = self._shell.run(*self._shell.pyswarm("check", "--format", "json", *executor, *port, *arguments))
         findings: list[dict[str, str]] = list(map(json.loads, json_lines(done.stdout)))
         for finding in findings:
             if finding["Status"] == "warning":

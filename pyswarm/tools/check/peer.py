@@ -13,7 +13,6 @@ from pyswarm.daemon.node.addresses import source_address
 from pyswarm.daemon.node.enrollment import clock_difference
 from pyswarm.tools.check.findings import (
     RELAY,
-    TUNNEL,
     Finding,
     Port,
     Reply,
@@ -32,10 +31,10 @@ _DATAGRAM_SECONDS = 0.5
 """Seconds to wait for a refusal after each datagram."""
 
 
-async def peer_findings(peer: HostPort, vxlan: Port, encrypts: bool = False) -> AsyncIterator[Finding]:
+async def peer_findings(peer: HostPort, data_path: Port) -> AsyncIterator[Finding]:
     """Judge the link to `peer`, the replies of its ports, and its clock if it is a manager.
 
-    `vxlan` is the cluster's port for packets between nodes. With `encrypts`, TUNNEL is tried too.
+    `data_path` is the cluster's port for packets between nodes.
 
     Raises InvalidArgument if there is no host with this name.
     """
@@ -47,7 +46,7 @@ async def peer_findings(peer: HostPort, vxlan: Port, encrypts: bool = False) -> 
     link = link_with(source_address(str(HostPort(address, peer.port))), address)
     for finding in judged("mtu", small_mtu(link), f"{link.mtu} on the link to {peer.host}", Status.WARNING):
         yield finding
-    ports = (*manager_ports(peer.port), RELAY, vxlan, *([TUNNEL] if encrypts else []))
+    ports = (*manager_ports(peer.port), RELAY, data_path)
     tried = await asyncio.gather(*(_reply(address, port) for port in ports))
     replies = dict(zip(ports, tried, strict=True))
     for finding in reply_findings(peer.host, replies):

@@ -19,6 +19,7 @@ from typing import Any
 
 import psutil
 
+from pyswarm.daemon.config import USERSPACE_WIREGUARD
 from pyswarm.tools.dev import Host
 from tests.support.commands.docker_cli import Result
 from tests.support.lab.cluster import PYSWARM, accepts, end
@@ -30,7 +31,6 @@ PASSWORD = "correct horse"
 _HASH = "$6$pyswarm$Og8O8IkxmDb7jAvrAK1.BnRD7evd2QK.fRNvouqgQKr9spJcB0jO0pmaDHbElx5wfEPQ.lWLARa5VU7ra3MRt1"
 _USERS = {"root": (0, 0), MEMBER: (5, 60), OTHER_USER: (65534, 65534), "sshd": (999, 65534)}
 _SERVER_SETTINGS = (
-    f"SetEnv PATH={Path(sys.executable).parent}:/usr/sbin:/usr/bin:/sbin:/bin",
     *("AuthorizedKeysFile /run/sshd/authorized_keys", "StrictModes no", "PermitRootLogin yes", "PidFile none"),
     "KexAlgorithms curve25519-sha256",  # the default takes several times as long
 )
@@ -53,7 +53,10 @@ class Server:
         folder.mkdir(parents=True, exist_ok=True)
         if not (folder / "key").exists():
             new_key(folder / "key")
-        (folder / "config").write_text("\n".join([*settings, f"HostKey {folder}/key", *_SERVER_SETTINGS, ""]))
+        path = f"{Path(sys.executable).parent}:/usr/sbin:/usr/bin:/sbin:/bin"
+        variables = f"SetEnv PATH={path} {USERSPACE_WIREGUARD}={os.environ.get(USERSPACE_WIREGUARD, '0')}"
+        lines = [*settings, f"HostKey {folder}/key", variables, *_SERVER_SETTINGS, ""]
+        (folder / "config").write_text("\n".join(lines))
         (folder / "authorized_keys").write_text(authorized_key)
         users = (f"{user}:x:{uid}:{gid}::/:/bin/sh\n" for user, (uid, gid) in _USERS.items())
         (folder / "passwd").write_text("".join(users))

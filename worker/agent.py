@@ -10,7 +10,7 @@ from random import Random
 
 from core import codec
 from core.clock import Clock, SteadyClock
-from core.errors import FailedPrecondition
+from core.errors import FailedPrecondition, Removed
 from core.faults import keep_all_running, keep_running
 from core.model import (
     Availability,
@@ -269,9 +269,18 @@ class Agent:
             self._session = Session(dispatcher, self, self._followers, self._reporter, timing, self._heartbeat)
             try:
                 await self._session.run(self._registration(), timeouts.connection)
+            except Removed:
+                self._stop_tasks()
+                raise
             finally:
                 self._session = None
                 self._connected = False
+
+    def _stop_tasks(self) -> None:
+        """Stop all tasks, and keep their containers. The cluster has replaced them, maybe with restored data."""
+        wanted = [item.task for item in self._worker.tasks.values() if item.task.desired_state < TaskState.SHUTDOWN]
+        self._worker.update([replace(task, desired_state=TaskState.SHUTDOWN) for task in wanted], ())
+        self._worker.release(task.id for task in wanted)
 
     def _registration(self) -> pb.Register:
         held = self._held()

@@ -30,6 +30,7 @@ class Reader:
         self.replacements = {f"192.0.2.{number}": address for number, address in enumerate(addresses, 1)}
         """Texts of the pages, and what the reader types instead."""
         self.replacements["--acme-accept-terms"] = " ".join(("--acme-accept-terms", *pebble.flags))
+        self.laptop = laptop
         self._timeout = timeout
         path = f"{Path(PYSWARM).parent}:{laptop.environment['PATH']}"
         self._environment = laptop.environment | {"PATH": path, "DOCKER_HOST": f"unix://{laptop.folder}/no-engine"}

@@ -16,6 +16,7 @@ from tests.support.lab.links import far_away, make_public, public_address, put_b
 from tests.support.lab.shop import Requests, steady_requests
 from tests.support.servers.pebble import run_pebble
 from tests.support.system.ssh import Laptop
+from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 
@@ -113,3 +114,12 @@ def test_guide_works_as_written(cluster: Cluster, reader: Reader) -> None:
     with visitors.running:
         reader.follow("several-places", events)
     reader.repeat(f"curl -s https://{DOMAIN} | grep '{PAGE}'")
+
+    w1 = cluster.host("w1")
+    w1.boot()
+    w1.wait_for_engine()
+    wait_for("w1 knows of its removal", lambda: "was removed" in cluster.pyswarm("w1", "info", check=False), 120)
+    wait_for("w1 runs no task", lambda: "shop_" not in w1.run("docker", "ps"))
+    cluster.pyswarm("w1", "leave", "--force")
+    with reader.laptop.sshd(w1):
+        reader.do(f"pyswarm node add root@{w1.address}")

@@ -10,7 +10,7 @@ import dataclasses
 
 import pytest
 
-from core.errors import NotLeader, Unavailable
+from core.errors import NotLeader, Removed, Unavailable
 from core.model import TaskState
 from core.timing import AgentTiming
 from proto import dispatcher_pb2 as pb
@@ -455,3 +455,14 @@ async def test_reconnect_opens_a_new_session_at_once(cluster, start_agent):
     agent.reconnect()
     await open_session(cluster)
     assert asyncio.get_running_loop().time() - begin < 0.05
+
+
+async def test_removed_node_stops_its_tasks_and_keeps_their_containers(cluster, executor, start_agent):
+    start_agent()
+    session = await open_session(cluster)
+    session.complete(make_task("db"))
+    await session.until(lambda s: state(s, "db") == S.RUNNING)
+    cluster.managers["m1:2377"].refusal = Removed("n1")
+    session.fail(Unavailable("connection lost"))
+    await asyncio.sleep(LONGEST_PAUSE + 1)
+    assert executor.containers["db"].ended.done()

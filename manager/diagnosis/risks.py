@@ -17,6 +17,7 @@ from core.model import (
     NodeState,
     Notifier,
     Reachability,
+    Role,
     Service,
     Silence,
     Task,
@@ -418,7 +419,10 @@ def _wait_for_volume(view: View, volume: Volume) -> Finding:
         command = f"pyswarm volume restore --node-is-off --from standby {name}"
     else:
         command = f"pyswarm volume restore --node-is-off {name}"
-    return Finding(Code.OUTAGE, Severity.NOTE, message, "if the node does not come back", command=command)
+    advice = "if the node does not come back"
+    if node_count > 1 and [node.id for node in view.nodes() if node.role is Role.MANAGER] == [volume.node_id]:
+        advice += ", restore the manager from the cluster's backup, and then"
+    return Finding(Code.OUTAGE, Severity.NOTE, message, advice, command=command)
 
 
 def _why_unreplaced(view: View, service: Service, lost: Sequence[Task], waiting: Sequence[Task]) -> Finding:

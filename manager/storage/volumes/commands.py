@@ -381,6 +381,8 @@ def _snapshot(view: View, source: Volume | None, command: VolumeCommand) -> tupl
     """Return the snapshot to restore, and the name of its backup target."""
     name, snapshot = command.name, command.snapshot.lower() or LATEST
     target = command.target or (source.backup.place if source is not None else "")
+    if not target and advice.standby_copies(view, name):
+        raise FailedPrecondition(f"volume {name} has no backups, but a standby copy: add `--from standby`")
     if not target:
         raise FailedPrecondition(
             f"no backups of volume {name} are known: name their backup target with --target. For a removed volume, "

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from core.clock import SECOND
 from core.model import TaskState
 from core.ports import DATA_PATH_PORT
-from worker.network.peers.data_path import judge
+from worker.network.peers.data_path import OwnEnd, judge
 from worker.network.peers.frames import Frame, Kind, includes, task_mask
 from worker.network.peers.steering import Unusable, alternatives, tasks_on
 from worker.network.peers.tracker import Peers, Target
@@ -64,7 +64,7 @@ class Probes:
         self._peers.finish_round(seconds, arrived, self._agent.connected)
         self._find_ended()
         links = {partner: self._peers.links[path] for path, partner in self._peers.partners.items()}
-        self._agent.report(judge(links, self._agent.id, DATA_PATH_PORT, _MTU).problems)
+        self._agent.report(judge(links, OwnEnd(self._agent.id, "", DATA_PATH_PORT, _MTU)).problems)
         self._is_running = not self._is_settled()
         if self._is_running:
             self._begin_round()

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.sim.manager.test_cluster_sim import seeds
+from tests.support.cluster_sim.mixed.broken_run import BrokenSimulation
 from tests.support.cluster_sim.mixed.run import MixedSimulation
 from tests.support.cluster_sim.mixed.uneven.run import simulation_of
 
@@ -31,6 +32,12 @@ def test_mixed_features_keep_the_promises(seed: int) -> None:
 @pytest.mark.parametrize("seed", [in_tier(seed) for seed in EARLIER_FAILURES])
 def test_earlier_failures_do_not_return(seed: int) -> None:
     check(MixedSimulation(seed), f"--equal-nodes {seed}")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds("5,14,22,26,36,38"))
+def test_broken_versions_do_not_serve_for_long(seed: int) -> None:
+    check(BrokenSimulation(seed), f"--broken {seed}")
 
 
 @pytest.mark.slow

@@ -5,15 +5,17 @@ import gc
 import sys
 import time
 from collections import defaultdict
+from collections.abc import Callable
+from functools import partial
 
 from core import logs
+from tests.support.cluster_sim.mixed.broken_run import BrokenSimulation
 from tests.support.cluster_sim.mixed.run import MixedSimulation
 from tests.support.cluster_sim.mixed.uneven.run import simulation_of
 
 
 def main() -> int:
-    seeds, has_equal_nodes = _read_arguments()
-    new_simulation = MixedSimulation if has_equal_nodes else simulation_of
+    seeds, new_simulation = _read_arguments()
     logs.configure(level="error")
     gc.freeze()  # collections need not scan the imported modules
     began_at = time.process_time()
@@ -31,13 +33,15 @@ def main() -> int:
     return 1 if failed else 0
 
 
-def _read_arguments() -> tuple[range, bool]:
+def _read_arguments() -> tuple[range, Callable[[int], MixedSimulation]]:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("seeds", help="a seed like 17, or a range like 0-1999")
-    parser.add_argument("--equal-nodes", action="store_true", help="let the nodes differ in no seed")
+    variant = partial(parser.add_argument, action="store_const", dest="new_simulation", default=simulation_of)
+    variant("--equal-nodes", const=MixedSimulation, help="let the nodes differ in no seed")
+    variant("--broken", const=BrokenSimulation, help="let most releases fail the visitors' requests")
     arguments = parser.parse_args()
     first, _, last = arguments.seeds.partition("-")
-    return range(int(first), int(last or first) + 1), arguments.equal_nodes
+    return range(int(first), int(last or first) + 1), arguments.new_simulation
 
 
 if __name__ == "__main__":

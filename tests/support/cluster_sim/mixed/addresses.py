@@ -26,6 +26,16 @@ class Addresses:
     def tasks_of(self, name: str) -> list[Task]:
         return list(self.served.get(name, {}).values())
 
+    def reached_by(self, client: Task, name: str) -> list[Task]:
+        """Return the tasks to which a service's name leads for the client. After a switch, these may be old ones."""
+        service = self._view.service_by_name(name)
+        entries = self._networks._services.get(service.id, {}).values() if service else ()
+        if not any(client.id in entry.old_clients for entry in entries):
+            return self.tasks_of(name)
+        peers = (peer for peers in self._networks._peers.values() for peer in peers.values())
+        old = sorted({peer.task_id for peer in peers if peer.service_id == service.id and peer.serves_old_clients})
+        return list(map(self._view.task, old)) or self.tasks_of(name)
+
     def read(self, commit: Commit) -> None:
         tables = (self._routes, self._networks)
         for table in tables:

@@ -1,5 +1,6 @@
 """Random actions of the users who deploy the stack."""
 
+from collections.abc import Callable
 from dataclasses import replace
 
 from core.model import ServiceSpec
@@ -33,12 +34,19 @@ class Developers:
         self._send(self._project.services, changed)
 
     def deploy_mistake(self) -> None:
+        self.deploy_with(self._add_mistake)
+
+    def deploy_with(self, edit: Callable[[dict[str, Table]], str]) -> None:
+        """Deploy a new version with changes that later ones lack. `edit` makes them, and returns a description."""
         changed = self._project.change()
         services = dict(self._project.services)
+        self._send(services, changed, f"; {edit(services)}")
+
+    def _add_mistake(self, services: dict[str, Table]) -> str:
         key = self._rng.choice([key for key in (*services, "web", "db") if key in services])
         mistake, services[key] = with_mistake(self._rng, key, services[key])
         self._story.outcomes[mistake] += 1
-        self._send(services, changed, f"; {key} has {mistake}")
+        return f"{key} has {mistake}"
 
     def roll_back(self) -> None:
         newest = self._world.newest_release().number

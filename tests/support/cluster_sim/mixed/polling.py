@@ -24,7 +24,7 @@ def fewer_polls(world: MixedWorld) -> Iterator[None]:
     period = controller._PERIOD if world.rng.random() < _REAL_PERIOD_RATE else _PERIOD
 
     def slow_down(index: int) -> None:
-        if world.view.index == index:
+        if world.view.index == index and not world.visitors_fail:
             controller._PERIOD = _IDLE_PERIOD
 
     def speed_up(commit: Commit) -> None:

@@ -28,13 +28,16 @@ from tests.support.cluster_sim.mixed import room
 from tests.support.cluster_sim.mixed.addresses import Addresses
 from tests.support.cluster_sim.mixed.faults import GRACE_PERIOD, Faults
 from tests.support.cluster_sim.mixed.specs import (
+    API,
     CRON,
     DATABASE,
     MIGRATION,
     SIDECAR,
     STACK,
     WEB,
+    Image,
     can_work,
+    image_of,
     label_of,
     version_of,
 )
@@ -114,6 +117,9 @@ class ReleaseRules:
 
     def _check_failure(self, release: Release, attempt: _Attempt) -> None:
         cause = release.cause
+        served = (task for name in (WEB, API) for task in self._addresses.tasks_of(name))
+        if any(image_of(task.spec) in (Image.ERRORS, Image.HANGING) for task in served) and cause.code == Cause.ERRORS:
+            attempt.must_succeed = False  # the broken version of a superseded release has not been replaced in time
         if attempt.must_succeed and cause.code != Cause.CANCELLED and not self._faults.did_harm_since(attempt.began_at):
             self._story.fail(f"a good release that fits has failed ({cause.code})", cause.message, cause.service)
 

@@ -64,7 +64,7 @@ class MixedSimulation:
         self._writers = WriterRules(world, announcements, self._faults)
         if self._has_only_stalls:
             StallRules(world, announcements, self._faults)
-        Visitors(world, self._addresses)
+        Visitors(world, self._addresses, self._faults)
         world.view.watch(self._read)
 
     def run(self) -> Story:
@@ -118,7 +118,7 @@ class MixedSimulation:
     def _run_round(self, actions: list[Callable[[], None]]) -> None:
         """Begin a release and act meanwhile. The next round may begin before the release ends."""
         rng = self._rng
-        self._act(getattr(self._developers, rng.choice(developers.RELEASES)))
+        self._begin_release()
         if rng.random() < 0.2:
             self._wait_for_watch()
             return
@@ -131,6 +131,9 @@ class MixedSimulation:
             self._restore_nodes()
         if rng.random() < 0.6:
             self._wait_for_release()
+
+    def _begin_release(self) -> None:
+        self._act(getattr(self._developers, self._rng.choice(developers.RELEASES)))
 
     def _run_round_of_stalls(self) -> None:
         rng = self._rng

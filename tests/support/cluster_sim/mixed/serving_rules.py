@@ -12,6 +12,7 @@ from tests.support.cluster_sim.mixed.announcements import Announcements
 from tests.support.cluster_sim.mixed.containers import End
 from tests.support.cluster_sim.mixed.faults import Faults
 from tests.support.cluster_sim.mixed.specs import (
+    ADDED,
     GLOBAL,
     JOBS,
     LISTENERS,
@@ -76,6 +77,8 @@ class ServingRules:
         return any(other.id != task.id and place_of(other) == place_of(task) for other in serving)
 
     def _check_change(self, name: str, before: list[Task], after: list[Task]) -> None:
+        if name == ADDED:
+            return
         staying = {task.id for task in before} & {task.id for task in after}
         left = [task for task in before if task.id not in staying]
         excused = [task for task in left if self._is_excused(task, has_others=bool(after))]

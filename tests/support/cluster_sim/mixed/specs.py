@@ -10,6 +10,8 @@ from core.settings.routes import valid_routes
 STACK = "shop"
 WEB, API, WORKER, DATABASE = "shop_web", "shop_api", "shop_worker", "shop_db"
 MIGRATION, CRON, SIDECAR, QUORUM, GLOBAL = "shop_migrate", "shop_report", "shop_proxy", "shop_store", "shop_agent"
+ADDED = "shop_added"
+"""A service that some releases add, and the next ones remove."""
 JOBS = (MIGRATION, CRON)
 LISTENERS = (WEB, API, DATABASE, QUORUM)
 HOST = "shop.test"

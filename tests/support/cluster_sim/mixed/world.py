@@ -26,6 +26,7 @@ class MixedWorld(World):
         super().__init__(Random(rng.random()), 0, rng.choice([0, 1, 5, 5]), has_volumes=True, agent=self.AGENT)
         self.choices = rng
         """Chooses the actions. Delays have their own generator, so a seed mostly keeps its actions after a fix."""
+        self.visitors_fail = False
         self.view = self.cluster.follower
         self.story = Story(lambda: self.now)
         self.containers = Containers(self.story)

@@ -64,7 +64,7 @@ RUNS = {
     "round_trips": "round_trips",
     "images": "images",
     "releases": "releases",
-    "verdicts": "verdicts --first-seed 1000 --seeds 30",
+    "verdicts": "verdicts --first-seed 1000 --seeds 12",
     "route_rate": "route_rate",
     "outages": "outages --megabytes 200",
     "routes": "routes",

@@ -35,6 +35,11 @@ def _is_name(segment: str) -> bool:
     return segment.count("-") < 2 and _WORD.fullmatch(segment) is not None
 
 
+def is_get(pattern: str) -> bool:
+    """Return false if the pattern names another method than GET."""
+    return pattern.startswith("GET ") or " " not in pattern
+
+
 def is_asset(pattern: str) -> bool:
     return _ASSET.search(pattern) is not None
 

@@ -6708,6 +6708,7 @@ class ReleaseWatch(_message.Message):
     REPEATED_AT_FIELD_NUMBER: _builtins.int
     EVIDENCE_FIELD_NUMBER: _builtins.int
     IS_PROLONGED_FIELD_NUMBER: _builtins.int
+    CHANGES_FIELD_NUMBER: _builtins.int
     requests_before: _builtins.int
     errors_before: _builtins.int
     has_counts: _builtins.bool
@@ -6721,6 +6722,8 @@ class ReleaseWatch(_message.Message):
     def old_clients(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def evidence(self) -> Global___Evidence: ...
+    @_builtins.property
+    def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___ReleaseCause]: ...
     def __init__(
         self,
         *,
@@ -6734,10 +6737,11 @@ class ReleaseWatch(_message.Message):
         repeated_at: _builtins.int = ...,
         evidence: Global___Evidence | None = ...,
         is_prolonged: _builtins.bool = ...,
+        changes: _abc.Iterable[Global___ReleaseCause] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["evidence", b"evidence"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors_before", b"errors_before", "evidence", b"evidence", "has_counts", b"has_counts", "is_over", b"is_over", "is_prolonged", b"is_prolonged", "old_clients", b"old_clients", "passed_at", b"passed_at", "repeated_at", b"repeated_at", "requests_before", b"requests_before", "withdrawn", b"withdrawn"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "errors_before", b"errors_before", "evidence", b"evidence", "has_counts", b"has_counts", "is_over", b"is_over", "is_prolonged", b"is_prolonged", "old_clients", b"old_clients", "passed_at", b"passed_at", "repeated_at", b"repeated_at", "requests_before", b"requests_before", "withdrawn", b"withdrawn"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

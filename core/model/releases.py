@@ -180,6 +180,8 @@ class ReleaseWatch:
     passed_at: int = 0
     repeated_at: int = 0
     """When a leader of version 0.5.0 began a second watch, for connection pools."""
+    changes: tuple[ReleaseCause, ...] = ()
+    """The users' updates of services that the release still judges. If it passes, it ends as superseded by them."""
 
 
 @dataclass(frozen=True, slots=True)

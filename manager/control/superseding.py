@@ -2,20 +2,22 @@
 
 from dataclasses import replace
 
-from core.levels import LEVEL_0_5
-from core.model import Expiry, Release, ReleaseCause, ReleaseRequest, RemovedService, Service, ServiceSpec
+from core.levels import LEVEL_0_5, LEVEL_0_7
+from core.model import Expiry, Release, ReleaseCause, ReleaseRequest, RemovedService, Service, ServiceSpec, UpdateState
 from core.settings.labels import STACK
-from core.settings.releases import ACTIVE, Cause, State
+from core.settings.releases import ACTIVE, Cause, Revert, State
 from manager.orchestrator.update_status import HALTED, state_of
 from manager.queries.releases import (
     active_release,
     changed_services,
+    has_mark,
     has_same_settings,
+    is_first,
     is_past_watch,
     newest_release,
     services_of,
 )
-from manager.state.store import Transaction
+from manager.state.store import Transaction, View
 from manager.state.store.level import level_of
 
 _MAX_REMOVED = 100
@@ -25,11 +27,17 @@ _MAX_REMOVED = 100
 def supersede(tx: Transaction, release: Release, cause: ReleaseCause) -> None:
     """End an active release without a revert. One that has failed before keeps its cause."""
     if is_past_watch(release):
-        tx.change(release, state=State.SUCCEEDED)
+        end_passed(tx, release)
     elif release.cause is None:
         tx.change(release, state=State.SUPERSEDED, cause=cause)
     else:
         tx.change(release, state=State.SUPERSEDED, revert_cause=cause)
+
+
+def end_passed(tx: Transaction, release: Release) -> None:
+    """End a release that has not failed."""
+    change = next(iter(release.watch.changes), None) if release.watch else None
+    tx.change(release, state=State.SUPERSEDED if change else State.SUCCEEDED, cause=change)
 
 
 def set_expiry(tx: Transaction, stack: str, expiry: Expiry | None) -> None:
@@ -75,7 +83,8 @@ def _end_of(release: Release) -> int:
 def note_change(tx: Transaction, before: Service | None, after: Service | None, by: str) -> None:
     """End the active release if a user has just changed one of its services in `tx`.
 
-    Scaling is no such change, and leaves the release's update as it is.
+    Scaling is no such change, and leaves the release's update as it is. An update of an unproved version ends the
+    release only after its watch.
     """
     service = after or before
     assert service is not None
@@ -88,6 +97,11 @@ def note_change(tx: Transaction, before: Service | None, after: Service | None, 
         if is_released and before.trial is None and state_of(before) not in HALTED:
             tx.change(after, update_status=before.update_status, previous_spec=_scaled(before, after))
         return
+    cause = ReleaseCause(Cause.CHANGED, f"{by or 'a user'} has {'changed' if after else 'removed'} the service", name)
+    if release is not None and release.watch is not None and after is not None and _stays_judged(tx, release, after):
+        others = (change for change in release.watch.changes if change.service != name)
+        tx.change(release, watch=replace(release.watch, changes=(cause, *others)))
+        return
     if after is not None and after.release is not None:
         tx.change(after, release=None)
     members = () if release is None else release.services if after is None else changed_services(release)
@@ -95,8 +109,17 @@ def note_change(tx: Transaction, before: Service | None, after: Service | None, 
         # Only removals are left, and those of other services must still happen.
         members = [member for member in members if member.is_removed_last and after is not None]
     if release is not None and any(member.name == name for member in members):
-        message = f"{by or 'a user'} has {'changed' if after else 'removed'} the service"
-        supersede(tx, release, ReleaseCause(Cause.CHANGED, message, name))
+        supersede(tx, release, cause)
+
+
+def _stays_judged(view: View, release: Release, service: Service) -> bool:
+    """Return whether the service has been updated on top of a version that the release may still revert."""
+    if is_past_watch(release) or release.options.revert == Revert.NEVER or is_first(release):
+        return False
+    if release.state != State.RUNNING or service.release is None or service.release.is_one_shot:
+        return False
+    is_rollback = state_of(service) is UpdateState.ROLLBACK_STARTED
+    return has_mark(release, service) and not is_rollback and level_of(view) >= LEVEL_0_7
 
 
 def _scaled(before: Service, after: Service) -> ServiceSpec | None:

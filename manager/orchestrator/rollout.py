@@ -32,6 +32,7 @@ from manager.orchestrator.update_status import state_of
 from manager.queries.bindings import bindings_of
 from manager.queries.conditions import group_serves
 from manager.queries.nodes import is_usable, must_leave
+from manager.queries.releases import is_timed_by_release
 from manager.queries.sidecars import tasks_beside
 from manager.queries.tasks import (
     awaits_stop_of,
@@ -303,6 +304,9 @@ class Rollout:
         has_old_task = any(map(was_placed, check.live))
         if has_run_elsewhere and not has_old_task and self._allowed_unplaced() > 0:
             return SlotState(Phase.EXCUSED)
+        if is_timed_by_release(check.tx, check.service):
+            state.check_at = check.now + PLACEMENT_LIMIT
+            return state
         state.traits.add(Trait.OVERDUE)
         limit = format_duration(PLACEMENT_LIMIT)
         self._failed[check.slot] = task_problem(task, f"has found no node for {limit}: {task.status.err}")

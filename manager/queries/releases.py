@@ -267,3 +267,11 @@ def is_being_released(view: View, service: Service) -> bool:
     """Return whether the service's stack has an active release of the policy `safe`."""
     release = safe_release_of(view, service)
     return release is not None and release.state in ACTIVE
+
+
+def is_timed_by_release(view: View, service: Service) -> bool:
+    """Return whether a running release of the policy `safe` decides when the service's new tasks are late."""
+    release = safe_release_of(view, service)
+    if release is None or release.state != State.RUNNING or is_past_watch(release):
+        return False
+    return has_mark(release, service)

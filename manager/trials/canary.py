@@ -138,7 +138,7 @@ def _why_broken(logs: Mapping[str, RequestLog], status: Trial, settings: Canary,
         new = [request for request in requests if request.is_canary]
         if not new:
             continue
-        broken = judge(new, log.baseline(now, old_tasks_since=status.step_started_at), now).broken
+        broken = judge(new, log.baseline(now, proved=range(status.step_started_at, now + 1)), now).broken
         if broken and 100 * broken.failed > settings.max_errors * max(MIN_REQUESTS, len(new)):
             return f"{_describe(replace(broken, requests=len(new)), settings)}, on {key}"
     return ""

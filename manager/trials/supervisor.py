@@ -10,11 +10,11 @@ from manager.orchestrator.retries import is_excused
 from manager.orchestrator.rollout import PLACEMENT_LIMIT
 from manager.orchestrator.update_details import early_end, task_problem
 from manager.queries.images import last_fetch
-from manager.queries.releases import services_of
+from manager.queries.releases import is_timed_by_release, services_of
 from manager.queries.sidecars import tasks_beside
 from manager.queries.tasks import ended_by_itself, is_wanted, was_evicted
 from manager.routing.traffic import Traffic
-from manager.state.store import Event, Transaction
+from manager.state.store import Event, Transaction, View
 from manager.state.worklist import Timers, Worklist
 from manager.trials.canary import OPENING_TIME, Observed, advance_canary
 from manager.trials.status import undo_trial
@@ -70,8 +70,9 @@ class TrialSupervisor:
         seen = self._observe(service_id, service.trial, new_tasks, now)
         self._timers.set(service_id, now + _PERIOD)
         judged = [task for task in new_tasks if not is_excused(tx, service, task)]
-        fetched_at = last_fetch(member for task in new_tasks for member in (task, *tasks_beside(tx, task)))
-        failure = _failed_task(judged, seen.refusing_since, fetched_at, now)
+        failure = _failed_task(judged, seen.refusing_since, now)
+        if failure is None and not is_timed_by_release(tx, service):
+            failure = _late_task(tx, judged, now)
         if service.trial.is_switch:
             self._continue_switch(tx, service, new_tasks, failure, now)
         elif failure is not None:
@@ -102,15 +103,20 @@ class TrialSupervisor:
         return seen
 
 
-def _failed_task(
-    new_tasks: Iterable[Task], refusing_since: Mapping[str, int], fetched_at: int, now: int
-) -> UpdateFailure | None:
-    """Return the failure of a new task that has ended, refuses connections or has not started in time, if any."""
+def _failed_task(new_tasks: Iterable[Task], refusing_since: Mapping[str, int], now: int) -> UpdateFailure | None:
+    """Return the failure of a new task that has ended or refuses connections, if any."""
     for task in new_tasks:
         if ended_by_itself(task) and not was_evicted(task):
             return early_end(task)
         if now >= refusing_since.get(task.id, now) + OPENING_TIME:
             return task_problem(task, f"has refused the routers' connections for {format_duration(OPENING_TIME)}")
+    return None
+
+
+def _late_task(view: View, new_tasks: Sequence[Task], now: int) -> UpdateFailure | None:
+    """Return the failure of a new task that has not started in time, if any."""
+    fetched_at = last_fetch(member for task in new_tasks for member in (task, *tasks_beside(view, task)))
+    for task in new_tasks:
         check = task.spec.container.health_check
         limit = PLACEMENT_LIMIT + (check.start_period if check else 0)
         if task.status.state < TaskState.RUNNING and now >= max(task.meta.created_at or now, fetched_at) + limit:

@@ -24,7 +24,7 @@ from core.settings.updates import MAX_SWITCHED
 from manager.orchestrator.rollout import DEFAULT_MONITOR
 from manager.orchestrator.update_details import details_of, with_message
 from manager.orchestrator.update_status import HALTED, IN_PROGRESS, config_of, finish, pause, state_of
-from manager.queries.clients import is_switching, pool_move_of
+from manager.queries.clients import is_switched, is_switching, pool_move_of
 from manager.queries.conditions import serves
 from manager.queries.nodes import is_silent
 from manager.queries.releases import active_release, is_past_watch
@@ -86,13 +86,28 @@ def advance_switch(tx: Transaction, service: Service, new_tasks: Sequence[Task],
     _keep_number(tx, service, new_tasks, ids, now)
     status = _next_status(tx, service, stored, now)
     if status != stored:
-        side = "new" if status.share else "old"
-        progress = in_progress(service, f"clients go to the {side} tasks", now)
-        tx.change(service, trial=status, update_status=progress)
+        _store(tx, service, status, now)
         return
     is_watched = status.step_started_at > 0 and now >= watch_end(tx, service) and not _is_held(tx, service)
     if is_watched and _healthy_slots(tx, service, is_on_trial=True) >= needed:
         _retire_old_tasks(tx, service, now)
+
+
+def can_switch(view: View, service: Service) -> bool:
+    """Return whether all new tasks of a switch are ready, and the old ones still have the clients."""
+    if not is_switching(service) or is_switched(service) or reported_failure(service):
+        return False
+    return _healthy_slots(view, service, is_on_trial=True) >= replicas_of(service) > 0
+
+
+def switch_clients(tx: Transaction, service: Service, now: int) -> None:
+    assert service.trial is not None
+    _store(tx, service, replace(service.trial, share=_ALL, step_started_at=now), now)
+
+
+def _store(tx: Transaction, service: Service, status: Trial, now: int) -> None:
+    side = "new" if status.share else "old"
+    tx.change(service, trial=status, update_status=in_progress(service, f"clients go to the {side} tasks", now))
 
 
 def monitor_end(view: View, service: Service) -> int:
@@ -126,14 +141,14 @@ def _keep_number(tx: Transaction, service: Service, new_tasks: Sequence[Task], i
 
 
 def _next_status(view: View, service: Service, stored: Trial, now: int) -> Trial:
-    """Return the status that gives the clients to the new tasks once all are ready.
+    """Return the status that gives the clients to the new tasks once all are ready, unless a release does that.
 
     While some are missing, the clients stay where they are, unless only the other version has a healthy task. A
     silent node is no reason to switch back, because the new tasks of other services may need this version.
     """
     new = _healthy_slots(view, service, is_on_trial=True)
     old = _healthy_slots(view, service, is_on_trial=False)
-    if new >= replicas_of(service):
+    if new >= replicas_of(service) and (stored.share or not _is_held(view, service)):
         return replace(stored, share=_ALL, step_started_at=stored.step_started_at or now)
     incomplete = replace(stored, step_started_at=0)
     if stored.share and any(map(is_silent, view.nodes())) and (running := _running_slots(view, service)):
@@ -157,7 +172,7 @@ def _running_slots(view: View, service: Service) -> int:
 
 
 def _is_held(view: View, service: Service) -> bool:
-    """Return whether a release may still switch the service back."""
+    """Return whether a release decides when the clients switch, and may still switch them back."""
     release = active_release(view, service.spec.labels.get(STACK, ""))
     return release is not None and not is_past_watch(release)
 

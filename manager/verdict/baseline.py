@@ -1,6 +1,6 @@
 """Remembers how the requests of a route have ended with the versions that have passed."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from core.clock import SECOND
 from core.model.requests import RequestOutcome, SampledRequest
@@ -36,11 +36,16 @@ class Outcomes:
     def __len__(self) -> int:
         return len(self.codes)
 
-    def after(self, request: SampledRequest) -> "Outcomes":
+    def after(self, request: SampledRequest, is_repeat: bool = False) -> "Outcomes":
+        """Return the outcomes with one more. With `is_repeat`, it takes the place of the latest one."""
         has_worked = request.outcome in _WORKING
         code = bytes([_SLOW if has_worked and request.waited > PATIENCE else request.outcome])
         second = max(self.second, request.started_at // SECOND)
-        latest = self.latest[1 - _LATEST[-1] :] + code if second > self.second else self.latest
+        latest = self.latest
+        if is_repeat:
+            latest = latest[:-1] + code
+        elif second > self.second:
+            latest = latest[1 - _LATEST[-1] :] + code
         return Outcomes(self.codes[1 - _KEPT :] + code, self.successes + has_worked, latest, second)
 
     def at_best(self) -> "Outcomes":
@@ -69,13 +74,15 @@ class Baseline:
         """Of the paths that have ever worked. Until one has, of all."""
         self.paths: dict[str, Outcomes] = {}
         """The least recently requested path is the first."""
+        self._last_path = ""
         self._urls: dict[int, None] = {}
         """Those that have worked, in the same order."""
 
     def copy(self) -> "Baseline":
+        """Return a copy for later requests, without the route's latest outcomes. Old ones show no present outage."""
         copy = Baseline()
         copy.all_paths = self.all_paths
-        copy.route = self.route
+        copy.route = replace(self.route, latest=b"")
         copy.paths = dict(self.paths)
         copy._urls = dict(self._urls)
         return copy
@@ -89,7 +96,10 @@ class Baseline:
         if request.path:
             self.paths[request.path] = self.paths.pop(request.path, _NONE).after(request)
         if self.has_worked(request.path) or not self.route.successes:
-            self.route = self.route.after(request)
+            # One path's errors, as when a visitor retries a form, say nothing about the other paths.
+            is_repeat = bool(request.path) and request.path == self._last_path
+            self.route = self.route.after(request, is_repeat)
+            self._last_path = request.path
         if request.outcome in _WORKING:
             self._urls.pop(request.url, None)
             self._urls[request.url] = None

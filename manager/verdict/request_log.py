@@ -5,7 +5,6 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from itertools import count
 from operator import attrgetter
-from sys import maxsize
 
 from core.clock import SECOND
 from core.model.requests import SAMPLE_RATE, RequestOutcome, SampledRequest
@@ -47,14 +46,17 @@ class RequestLog:
     def newest_first(self) -> Iterator[SampledRequest]:
         return reversed(self._requests.values())
 
-    def baseline(self, now: int, old_tasks_since: int = maxsize) -> Baseline:
+    def baseline(self, now: int, proved: range = range(0)) -> Baseline:
         """Return how all requests to versions that have passed have ended.
 
-        From `old_tasks_since` on, such a version has served all requests but those of canaries.
+        In the time `proved`, such a version has served all requests but those of canaries.
         """
-        unproved = [range(period.start, min(period.stop, old_tasks_since)) for period in self._unproved()]
+        self._expire(now)
+        unproved = self._unproved()
+        periods = [range(period.start, min(period.stop, proved.start)) for period in unproved]
+        periods += [range(max(period.start, proved.stop), period.stop) for period in unproved]
         baseline = self._older.copy()
-        learn(baseline, _outside(unproved, self.since(0)), now)
+        learn(baseline, _outside(periods, self.since(0)), now)
         return baseline
 
     def _expire(self, now: int) -> None:

@@ -3,7 +3,7 @@
 from typing import NamedTuple
 
 from core.clock import SECOND
-from core.model.requests import Evidence, Regression, RequestOutcome
+from core.model.requests import Evidence, Regression, RequestOutcome, SampledRequest
 from manager.verdict.baseline import Baseline
 from manager.verdict.evidence import evidence_of
 from manager.verdict.failures import count_failed, results_of
@@ -26,12 +26,21 @@ class Excuses(NamedTuple):
     all_until: int = 0
 
 
+def is_failing(baseline: Baseline) -> bool:
+    return baseline.route.share(RequestOutcome.SERVER_ERROR) > _FAILING_SHARE
+
+
+def fails_more(later: Baseline, earlier: Baseline) -> bool:
+    outcomes = (RequestOutcome.SERVER_ERROR, RequestOutcome.NO_RESPONSE)
+    return any(later.route.share(outcome) > earlier.route.share(outcome) + _FAILING_SHARE for outcome in outcomes)
+
+
 class RouteWatch:
     def __init__(self, log: RequestLog, baseline: Baseline, duration: int, follows_outage: bool, now: int) -> None:
         self._log = log
         self._baseline = baseline
         self._duration = duration
-        is_repair = baseline.route.share(RequestOutcome.SERVER_ERROR) > _FAILING_SHARE
+        is_repair = is_failing(baseline)
         self._begins_at = now + (min(RECOVERY, duration // 2) if follows_outage or is_repair else 0)
         self._decides_from = now + duration if is_repair else now
         self._excuses = Excuses()
@@ -59,17 +68,21 @@ class RouteWatch:
         return now >= end + (LONGEST_EXTENSION if self._is_doubtful else 0)
 
     def evidence(self, route_key: str, now: int) -> Evidence:
-        return evidence_of(route_key, self._log.since(self._begins_at), self._baseline, now)
+        return evidence_of(route_key, self._since(0), self._baseline, now)
 
     def totals(self, outcome: RequestOutcome, now: int) -> Regression:
         """Return how many of all requests have the outcome."""
-        requests = self._log.since(self._begins_at)
+        requests = self._since(0)
         failed = count_failed(results_of(requests, outcome, now))
         before = self._baseline.all_paths
         return Regression("", "", outcome, failed, len(requests), before.count(outcome), len(before))
 
     def _judge_since(self, time: int, now: int) -> Judgement:
-        return judge(self._log.since(max(time, self._begins_at)), self._baseline, now)
+        return judge(self._since(time), self._baseline, now)
+
+    def _since(self, time: int) -> list[SampledRequest]:
+        """Return the watched requests from `time` on. A canary update judges its own, with the user's limits."""
+        return [request for request in self._log.since(max(time, self._begins_at)) if not request.is_canary]
 
 
 def _fails_everywhere(judgement: Judgement) -> bool:

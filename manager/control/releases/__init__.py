@@ -9,15 +9,17 @@ large. The controller runs before the orchestrators.
 
 Of its progress, only the end of the watch is stored. `Service.release` says which release has set a service's spec,
 and the rest follows from the tasks, so a new leader continues. A user's update clears this mark and supersedes the
-release in the same transaction, unless it only scales (`manager/control/superseding.py`). A one-shot service that is
-no job gets a forced update for each run, so that no earlier task counts as its result. `Service.halted` ends its
-retries. The clean-ups of images and of old secret versions keep what `pins` names.
+release in the same transaction, unless it only scales or the judge still needs the release
+(`manager/control/superseding.py`). A one-shot service that is no job gets a forced update for each run, so that no
+earlier task counts as its result. `Service.halted` ends its retries. The clean-ups of images and of old secret versions
+keep what `pins` names.
 
 Under the policy `safe`, a release has a `watch`, and takes nothing away before it has passed it. Services keep their
 old tasks (`manager/trials/switch.py`), removals come last (`removals.py`), and a renamed service gets its routes and
-ports when it is ready (`renames.py`). `watch.py` compares the routes' errors, and ends the watch.
+ports when it is ready (`renames.py`). `exposure.py` says which routes reach unproved tasks, and which clients
+must wait for other servers. `watch.py` judges those routes, and ends the watch.
 
-`update_plan/` decides how each service is updated, and `switches.py` begins, ends and undoes the switches.
+`update_plan/` decides how each service is updated, and `switches.py` begins, makes, ends and undoes the switches.
 `pools.py` moves connection pools to the new tasks during the watch.
 `manager/server/measuring.py` asks the nodes for the memory that the plan counts.
 `sparing.py` decides which services keep their new version in a revert.

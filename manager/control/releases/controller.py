@@ -7,6 +7,7 @@ from core.ids import IdSource
 from core.model import Cluster, Node, Release, Service, StoreObject, Task
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, KEPT_RECORDS, State
+from manager.control.releases.excuses import Silences
 from manager.control.releases.expiry import remove_expired
 from manager.control.releases.renames import end_handovers
 from manager.control.releases.steps import Leader, Routing, advance
@@ -44,7 +45,8 @@ class ReleaseSupervisor:
     """Implements `manager.state.controller_runner.Controller`."""
 
     def __init__(self, ids: IdSource, routing: Routing, traffic: Traffic) -> None:
-        self._watches = Watches(traffic)
+        self._silences = Silences()
+        self._watches = Watches(traffic, self._silences)
         self._leader = Leader(ids, routing, self._watches)
         self._started_at = 0
         self._due: dict[str, int] = {}
@@ -60,13 +62,13 @@ class ReleaseSupervisor:
         self._started_at = now
         self._due = {release.stack: now for release in tx.all(Release)}
         if any(release.state in ACTIVE for release in tx.all(Release)):
-            self._watches.note_disturbance(now)  # the previous leader's node may be cut off
+            self._silences.note_disturbance(now)  # the previous leader's node may be cut off
         return now
 
     def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
         for event in events:
             if isinstance(event.old, Node) and is_silent(event.old):
-                self._watches.note_silence(tx, event.old, now)
+                self._silences.note(tx, event.old, now)
             for stack in self._stacks_of(tx, event):
                 time = now if _is_urgent(event.object) else self._earliest.get(stack, now)
                 self._due[stack] = min(time, self._due.get(stack, time))

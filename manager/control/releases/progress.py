@@ -10,8 +10,11 @@ from core.settings.releases import Cause, Progress, Revert, State
 from core.settings.service import settings_of
 from core.units import format_duration
 from manager.control.releases.backups import last_backup_progress
+from manager.control.releases.exposure import with_waits_for_servers
 from manager.control.releases.one_shots import busy_one_shots
-from manager.control.releases.service_progress import ServiceJudge, Verdict
+from manager.control.releases.service_progress import READY, ServiceJudge, Verdict
+from manager.control.releases.update_plan.changes import GroupChange
+from manager.control.releases.update_plan.plan import why_unplaceable
 from manager.control.services import port_holders
 from manager.diagnosis import Code, RouteCheck, Severity
 from manager.orchestrator.restart import is_stopping
@@ -25,6 +28,7 @@ from manager.queries.releases import (
     changed_services,
     count_of,
     has_mark,
+    is_first,
     is_past_watch,
     is_same_spec,
     pending_backups,
@@ -37,7 +41,6 @@ from manager.queries.tasks import is_dirty, is_wanted
 from manager.queries.waits import may_still_run
 from manager.state.store import View
 
-READY = (Progress.WATCHING, Progress.RETIRING, Progress.DONE)
 _OF_REVERT = {Progress.DONE: Progress.REVERTED, Progress.FAILED: Progress.FAILED}
 _THE_WATCH = "the end of the watch"
 _THE_OUTPUT = "clients to read its output"
@@ -74,7 +77,7 @@ class Judge:
         judge = self._in_revert if has_revert else self._in_release
         for member in changed_services(release):
             self._verdicts[member.name] = judge(member, self._services.get(member.name))
-        return self._verdicts
+        return self._verdicts if has_revert else with_waits_for_servers(self._view, release, self._verdicts)
 
     def _in_release(self, member: ReleasedService, service: Service | None) -> Verdict:
         release = self._release
@@ -85,6 +88,8 @@ class Judge:
             return Verdict(Progress.DONE)  # a user has changed or removed it since
         if service is None or spec is None or not has_mark(release, service):
             return self._before_its_turn(member, spec)
+        if release.watch is not None and any(change.service == member.name for change in release.watch.changes):
+            spec = service.spec
         if not is_past_watch(release):
             return ServiceJudge(self._view, release, member, service, spec, self._now).verdict(self._routes)
         if is_switching(service) and service.trial and service.trial.step_started_at:
@@ -204,8 +209,17 @@ class Judge:
         names += [name for name in (*member.awaits, *member.after) if self._verdicts[name].waits_for]
         names += [name for name in (*member.awaits, *member.after) if self._has_room_of(member, name)]
         names += self._port_holders(spec)
+        names += [_node_for(name) for name in self._unplaceable() if member.is_one_shot and name != member.name]
         names += [f"the move of {name}" for name in self._moves_in_outage(self._services.get(member.name))]
         return list(dict.fromkeys(names))
+
+    def _unplaceable(self) -> Iterator[str]:
+        """Yield the services that still have no node, and so would revert the release. Nothing undoes a migration."""
+        release = self._release
+        if release.options.revert == Revert.NEVER or is_first(release):
+            return
+        planned = (member.name for member in release.services if member.plan and member.plan.unplaceable)
+        yield from (name for name in planned if why_unplaceable(GroupChange(self._view, release, name)))
 
     def _moves_in_outage(self, service: Service | None) -> Iterator[str]:
         """Yield the volumes for whose move the service is down. An unproved spec could prolong this outage."""
@@ -266,15 +280,23 @@ class Judge:
         return Verdict(Progress.DONE)
 
 
-def stalled(code: Cause, limit: int, verdicts: Mapping[str, Verdict], is_teams: bool) -> ReleaseCause:
+def _node_for(name: str) -> str:
+    return f"a node for {name}"
+
+
+def stalled(release: Release, code: Cause, limit: int, verdicts: Mapping[str, Verdict], is_teams: bool) -> ReleaseCause:
     """Return the cause for a release that has reached a time limit, with the service that holds it up."""
     what = "has not ended within" if code is Cause.DEADLINE else "has made no progress for"
     message = f"the release {what} {format_duration(limit)}"
     skipped = [Code.UPDATE, *ADVISORIES]
     if is_teams:
         skipped += OF_HOSTS
+    for member in release.services:
+        if member.plan and any(_node_for(member.name) in verdict.waits_for for verdict in verdicts.values()):
+            return ReleaseCause(code, f"{message}, and has run no migration: {member.plan.unplaceable}", member.name)
     for name, verdict in verdicts.items():  # dependencies come first
-        if verdict.status is None or verdict.progress not in (Progress.UPDATING, Progress.REVERTING):
+        is_busy = verdict.progress in (Progress.UPDATING, Progress.REVERTING) and not verdict.waits_for
+        if verdict.status is None or not is_busy:
             continue
         for finding in (*verdict.status.findings, *verdict.routes):
             if finding.severity is not Severity.NOTE and finding.code not in skipped:

@@ -46,8 +46,9 @@ from manager.queries.tasks import host_of, is_dead, is_dirty, is_wanted, label_o
 from manager.queries.transfers import last_wait_for_data
 from manager.queries.waits import lost_migration, unknown_end
 from manager.state.store import PENDING, View
-from manager.trials.switch import watch_end
+from manager.trials.switch import can_switch, watch_end
 
+READY = (Progress.WATCHING, Progress.RETIRING, Progress.DONE)
 MAX_ATTEMPTS = 3
 """A one-shot service fails its release with this number of failed tasks in a slot."""
 
@@ -56,7 +57,7 @@ MAX_ATTEMPTS = 3
 class Verdict:
     progress: Progress
     waits_for: Sequence[str] = ()
-    """A waiting service without these is due."""
+    """Without these, a waiting service is due, and a ready one gets its clients."""
     status: ServiceStatus | None = None
     routes: Sequence[Finding] = ()
     cause: ReleaseCause | None = None
@@ -68,6 +69,8 @@ class Verdict:
     """Whether the old tasks of a server have stopped before the new ones started."""
     has_switched: bool | None = None
     """Whether the new tasks have the clients; None unless old and new tasks run side by side for a switch."""
+    can_switch: bool = False
+    """Whether all new tasks of a switch are ready, and the old ones still have the clients."""
     pools: Pools | None = None
     """Which tasks the clients with open connections use after the switch; None if no node has reported any."""
 
@@ -127,7 +130,8 @@ class ServiceJudge:
     def _while_updating(self) -> Verdict:
         last_progress = max([self._sent_at, *map(self._ready_at, self._new_tasks)])
         is_migrating = self._member.is_one_shot and is_busy(self._view, self._service)
-        if is_migrating or self._status.phase is Phase.CANARY:
+        is_in_step = self._status.phase is Phase.CANARY and self._service.trial and self._service.trial.step_started_at
+        if is_migrating or is_in_step:
             last_progress = self._now
         last_progress = max(last_progress, self._end_of_move(), self._last_arrival())
         waits_end = end_of_allowed_waits(self._view, self._release, self._service, last_progress)
@@ -139,6 +143,7 @@ class ServiceJudge:
             watch_time=self._monitor if is_replaced else 0,
             was_down=is_replaced and self._follows_a_stop() and listens(self._view, self._service),
             has_switched=is_switched(self._service) if is_switching(self._service) else None,
+            can_switch=can_switch(self._view, self._service),
             pools=self._pools(),
         )
 

@@ -16,16 +16,17 @@ from manager.control.releases.backups import BackupFailed, advance_backups
 from manager.control.releases.one_shots import busy_one_shots, halt_one_shots, is_busy
 from manager.control.releases.planning import with_credentials
 from manager.control.releases.pools import move_pools
-from manager.control.releases.progress import READY, Judge, stalled
+from manager.control.releases.progress import Judge, stalled
 from manager.control.releases.renames import hand_over, takes_over
 from manager.control.releases.restarts import force_update_of, refill
-from manager.control.releases.service_progress import Verdict, is_past_timeout
+from manager.control.releases.service_progress import READY, Verdict, is_past_timeout
 from manager.control.releases.sparing import stays_broken, with_returned, with_spared
 from manager.control.releases.stopping import start_stopped, stop_service
-from manager.control.releases.switches import follow_method, give_room
+from manager.control.releases.switches import follow_method, give_room, switch_due
 from manager.control.releases.update_plan.plan import method_of
 from manager.control.releases.watch import Watches, withdraw_names
 from manager.control.services import add_service, delete_service, restore_spec, store_spec
+from manager.control.superseding import end_passed
 from manager.images.catalog import with_pinned_image
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import HALTED, author_of_revert, state_of
@@ -83,6 +84,8 @@ def advance(tx: Transaction, stack: str, leader: Leader, now: int, may_expire: b
         return _advance_revert(tx, release, verdicts, leader.ids, now, may_expire)
     mark = tx.mark
     cause = _first_cause(verdicts)
+    if cause is None and leader.watches is not None and release.watch is not None and not release.watch.is_over:
+        cause = leader.watches.judge(tx, release, verdicts, now)
     if cause is None and release.state == State.RUNNING:
         cause = _advance_running(tx, release, verdicts, leader, now)
     if cause is None and tx.mark == mark and may_expire and not is_past_watch(release):
@@ -104,13 +107,14 @@ def _advance_running(
         if _have_ended(verdicts):
             _finish(tx, release)
         return None
-    hand_over(tx, release, [name for name, verdict in verdicts.items() if verdict.progress not in READY])
+    switch_due(tx, release, verdicts, now)
+    hand_over(tx, release, [name for name, item in verdicts.items() if item.progress not in READY or item.waits_for])
     withdraw_names(tx, release, verdicts)
     move_pools(tx, release, verdicts, now)
     give_room(tx, _stored(tx, release), now)
-    if tx.mark > mark or leader.watches is None:
-        return None
-    return leader.watches.advance(tx, release, verdicts, now)
+    if tx.mark == mark and leader.watches is not None:
+        leader.watches.end_if_passed(tx, release, verdicts, now)
+    return None
 
 
 def _advance_revert(
@@ -203,7 +207,7 @@ def finish_early(tx: Transaction, release: Release, ids: IdSource, now: int) -> 
     for member in release.services:
         if member.is_removed_last:
             send(tx, release, member, tx.service_by_name(member.name), ids, now)
-    tx.change(_stored(tx, release), state=State.SUCCEEDED)
+    end_passed(tx, _stored(tx, release))
 
 
 def send(
@@ -309,11 +313,11 @@ def _expired(view: View, release: Release, verdicts: Mapping[str, Verdict], now:
     is_teams = team_of(view, release.stack) is not None
     timeout = 0 if release.state == State.REVERTING else release.options.timeout
     if timeout and release.options.revert != Revert.NEVER:  # without a revert, it ends only the client's wait
-        return stalled(Cause.DEADLINE, timeout, verdicts, is_teams)
+        return stalled(release, Cause.DEADLINE, timeout, verdicts, is_teams)
     last_progress = max([release.meta.updated_at, *(verdict.active_until for verdict in verdicts.values())])
     if release.state == State.WAITING or now < last_progress + PROGRESS_LIMIT:
         return None
-    return stalled(Cause.NO_PROGRESS, PROGRESS_LIMIT, verdicts, is_teams)
+    return stalled(release, Cause.NO_PROGRESS, PROGRESS_LIMIT, verdicts, is_teams)
 
 
 def _fail(tx: Transaction, release: Release, cause: ReleaseCause) -> None:
@@ -328,7 +332,7 @@ def _fail(tx: Transaction, release: Release, cause: ReleaseCause) -> None:
 
 def _finish(tx: Transaction, release: Release) -> None:
     if release.cause is None:
-        tx.change(release, state=State.SUCCEEDED)
+        end_passed(tx, release)
         return
     is_broken = any(stays_broken(release, member) for member in release.services)
     tx.change(release, state=State.FAILED if is_broken else State.REVERTED)

@@ -1,4 +1,4 @@
-"""The decisions of a release about its switches: it undoes those that fail, and ends those that are in its way."""
+"""The decisions of a release about its switches: it moves the clients, and ends those that fail or are in its way."""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -6,6 +6,7 @@ from dataclasses import replace
 from core.model import Release, ReleasedService, Service
 from core.settings.releases import Method
 from manager.control.releases.outgoing import outgoing_tasks
+from manager.control.releases.service_progress import Verdict
 from manager.control.releases.update_plan.room import IN_BATCHES, reserves
 from manager.queries.clients import is_switching
 from manager.queries.nodes import may_return_soon
@@ -18,7 +19,7 @@ from manager.scheduler.verdicts import fits_any_node
 from manager.state.store import Transaction, View
 from manager.stops.guards import ROOM_WAIT
 from manager.trials.status import promote, undo_trial
-from manager.trials.switch import begin_switch, reported_failure
+from manager.trials.switch import begin_switch, can_switch, reported_failure, switch_clients
 
 _NO_ROOM = "the nodes have no room for all new tasks, so they start in batches"
 
@@ -36,6 +37,15 @@ def follow_method(tx: Transaction, release: Release, method: str, before: Servic
         begin_switch(tx, before, service, outgoing_tasks(tx, release), now)
     elif is_switching(service):
         promote(tx, service, f"release {release.number} continues it without a switch", now)
+
+
+def switch_due(tx: Transaction, release: Release, verdicts: Mapping[str, Verdict], now: int) -> None:
+    """Give the clients to the new tasks of the switches that wait for nothing. This includes an earlier release's."""
+    for name, service in services_of(tx, release.stack).items():
+        verdict = verdicts.get(name)
+        is_due = can_switch(tx, service) if verdict is None else verdict.can_switch and not verdict.waits_for
+        if is_due:
+            switch_clients(tx, service, now)
 
 
 def give_room(tx: Transaction, release: Release, now: int) -> None:

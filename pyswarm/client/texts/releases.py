@@ -76,7 +76,8 @@ def progress_of(item: api.ReleasedService) -> str:
     if item.get("Switched"):
         return "new connections go to the new tasks; the old ones stay during the watch"
     if "Switched" in item:
-        return f"{count} new tasks are ready; the old ones serve"
+        until = f" until these are ready too: {', '.join(item['WaitsFor'])}" if item.get("WaitsFor") else ""
+        return f"{count} new tasks are ready; the old ones serve{until}"
     match item["Progress"]:
         case Progress.WAITING if item["Name"] in item.get("WaitsFor", ()):
             return "waits for its run in an earlier release"

@@ -51,6 +51,15 @@ def _changes_the_build_id(site: Site) -> Change:
     return Change(_also(site, "/_next/data/Zx"), _also(site, "/_next/data/k3"), visits)
 
 
+def _has_stale_tabs(site: Site) -> Change:
+    """Next.js: three open tabs call a server action every 2 s, whose id the new build lacks."""
+    pages = ("/tab", "/cart", "/inbox")
+    visits = [visit._replace(method="POST") for page in pages for visit in _regular_visits(site, 2, page)]
+    refusal = Response(site.rng.choice((404, 409)))
+    old = gives(Response(), pages.__contains__)(site).new
+    return gives(refusal, pages.__contains__)(site)._replace(old=old, extra_visits=visits)
+
+
 def _moves_the_monitored_path(site: Site) -> Change:
     """A monitor still asks for /health."""
     visits = _regular_visits(site, site.rng.choice((2, 5, 10)), "/health")
@@ -158,6 +167,7 @@ def _fails_in_bursts(site: Site) -> Change:
 GOOD_IN_APPLICATIONS: dict[str, Kind] = {
     "renames assets": _renames_assets,
     "changes the build id": _changes_the_build_id,
+    "has stale tabs": _has_stale_tabs,
     "moves the monitored path": _moves_the_monitored_path,
     "retires an API": _retires_an_api,
     "forgets sessions": _forgets_sessions,

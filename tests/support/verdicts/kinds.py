@@ -1,6 +1,7 @@
 """The kinds of good and bad releases."""
 
 from collections.abc import Callable, Sequence
+from itertools import cycle
 from typing import NamedTuple
 
 from tests.support.verdicts.sites import HANG, Response, Site, Version, Visit
@@ -82,12 +83,57 @@ def _meets_a_crawler(site: Site) -> Change:
     return Change(site.respond, extra_visits=visits)
 
 
+def _failing(site: Site, fails: Callable[[str, float], bool]) -> Version:
+    return lambda path, at: Response(500) if fails(path, at) else site.respond(path, at)
+
+
+def _has_bursts(site: Site) -> Change:
+    """With both versions, a database stalls for up to 2.5 s, every 20 to 200 s."""
+    period, length = site.rng.uniform(20, 200), site.rng.uniform(0.5, 2.5)
+    offset = site.rng.uniform(0, period)
+    version = _failing(site, lambda path, at: (at + offset) % period < length)
+    return Change(version, version)
+
+
+def _follows_a_break(where: Callable[[str], bool]) -> Kind:
+    """Another system has failed 15 to 90 s before, and does not recover.
+
+    Three visits have failed since. Without any, no judge could tell this from a broken release.
+    """
+
+    def kind(site: Site) -> Change:
+        broken_at = -site.rng.uniform(15, 90)
+        version = _failing(site, lambda path, at: at > broken_at and where(path))
+        pages = cycle(filter(where, ("/", "/orders", "/items/101")))
+        visits = [Visit(site.rng.uniform(broken_at, -12), next(pages)) for _ in range(3)]
+        return Change(version, version, visits)
+
+    return kind
+
+
+def _breaks_after_a_failed_form(site: Site) -> Change:
+    """The last visitor, up to an hour before, has tried a form four times that has worked until then."""
+    tried_at = -min(site.rng.choice((20, 100, 3600)), site.history / 2)
+    site.absence = (tried_at, 0)
+    visits = [Visit(tried_at + 2 * number, "/orders", method="POST") for number in range(-3, 5)]
+    old = _failing(site, lambda path, at: at > tried_at)
+    return gives(Response(500))(site)._replace(old=old, extra_visits=visits)
+
+
+def _breaks_after_an_outage(site: Site) -> Change:
+    """The outage has lasted for 5 s, and has ended 5 to 15 s before the switch."""
+    ended_at = -site.rng.uniform(5, 15)
+    return gives(Response(500))(site)._replace(old=_failing(site, lambda path, at: ended_at - 5 < at < ended_at))
+
+
 MOSTLY_BROKEN: dict[str, Kind] = {
     "500 everywhere": gives(Response(500)),
     "404 everywhere": gives(Response(404)),
     "endless redirects": _redirects_to_itself,
     "gRPC errors": gives(Response(grpc_status=2)),
     "hangs except on the front page": gives(HANG, lambda path: path != "/"),
+    "500 after a failed form": _breaks_after_a_failed_form,
+    "500 after an outage": _breaks_after_an_outage,
 }
 PARTLY_BROKEN: dict[str, Kind] = {
     "500 for a fifth": _fails_sometimes,
@@ -104,4 +150,7 @@ GOOD: dict[str, Kind] = {
     "has cold caches": _has_cold_caches,
     "repairs the site": _repairs,
     "meets a crawler": _meets_a_crawler,
+    "has bursts of errors": _has_bursts,
+    "follows a broken path": _follows_a_break(_is_orders),
+    "follows a broken site": _follows_a_break(bool),
 }

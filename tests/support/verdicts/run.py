@@ -1,4 +1,4 @@
-"""Reports generated traffic as a router would, once a second, and runs the watch of a release on it."""
+"""Reports generated traffic as a router would, once a second, to a cluster that carries out a release."""
 
 from bisect import bisect
 from collections import defaultdict
@@ -12,14 +12,20 @@ from zlib import crc32
 
 from core.clock import SECOND
 from core.http_requests import locations_of, outcome_of, path_pattern
+from core.model import ServiceSpec
 from core.model.requests import SAMPLE_RATE, Evidence, SampledRequest
-from manager.verdict.request_log import RequestLog
-from manager.verdict.route_watch import Excuses, RouteWatch
+from core.settings import updates
+from tests.support.memory.releases import SAFE_UPDATE, release_of, request_for, submit
 from tests.support.verdicts.application_kinds import KINDS
 from tests.support.verdicts.sites import Response, Site, Version, Visit
+from tests.unit.manager.control.releases.site import Site as Cluster
+from tests.unit.manager.control.releases.site import app
 
 WATCH = 20
-_SWITCH = 100_000
+_SWITCH = 1_700_100_000
+"""By the cluster's clock. It is later than the first release by more than any site's history."""
+_REACTION = 0.125
+"""The seconds in which the leader reacts to the nodes' reports."""
 _MAX_REDIRECTS = 20
 
 
@@ -40,9 +46,12 @@ class Ending(NamedTuple):
     is_reverted: bool
     second: int
     evidence: Evidence
+    is_prolonged: bool
 
 
 class Run:
+    """Each third seed has an update in batches, and the others a switch."""
+
     def __init__(self, kind: str, rate: float, seed: int) -> None:
         self._site = Site(Random(f"{kind} {rate} {seed}"), rate)
         self._change = KINDS[kind](self._site)
@@ -51,52 +60,66 @@ class Run:
         self._reports: defaultdict[int, list[SampledRequest]] = defaultdict(list)
         self._until = -self._site.history
         self._failed_at: list[float] = []
-        self.exchanges: list[Exchange] = []
+        self._has_batches = seed % 3 == 2
+        self._start_time = self._site.rng.choice((1, 3, 10))
 
-    def watch(self) -> Ending:
-        log = RequestLog()
-        self.generate(0)
-        for second in sorted(second for second in self._reports if second <= 0):
+    def release(self) -> Ending:
+        """Deploy the new version, so that its first task gets visitors at second 0. Return how the watch ends."""
+        cluster = Cluster()
+        cluster.deploy(self._web("old:1"))
+        first = -self._start_time
+        cluster.wait(max(0, _time(first) - cluster.now) / SECOND)
+        (log,) = cluster.logs_of("web")
+        self._generate(first, share=0)
+        for second in sorted(second for second in self._reports if second <= first):
             log.add(self._reports.pop(second), _time(second))
-        watch = RouteWatch(log, log.baseline(_time(0)), WATCH * SECOND, follows_outage=False, now=_time(0))
-        for second in count(1):
-            now = _time(second)
-            self.generate(second)
-            log.add(self._reports.pop(second, ()), now)
-            is_reverted = watch.observe(Excuses(), now) is not None
-            if is_reverted or watch.has_passed(_time(WATCH), now):
+        submit(cluster, request_for(self._web(f"slow:{self._start_time}")))
+        cluster.settle()
+        for second in count(first + 1):
+            cluster.run_tasks()
+            cluster.wait(_REACTION)
+            images = cluster.of_route()
+            self._generate(second, share=1 - images.count("old:1") / len(images))
+            cluster.wait(1 - _REACTION)
+            log.add(self._reports.pop(second, ()), cluster.now)
+            release = release_of(cluster, 2)
+            if release.cause or release.watch.is_over:
                 break
-        return Ending(is_reverted, second, watch.evidence("", now))
+        self._generate(WATCH, share=1)
+        return Ending(release.cause is not None, second, release.watch.evidence, release.watch.is_prolonged)
+
+    def _web(self, image: str) -> ServiceSpec:
+        labels = {updates.SWITCH: "false"} if self._has_batches else {}
+        return app("web", image, 3, host="shop.test", labels=labels, update=replace(SAFE_UPDATE, parallelism=1))
 
     def failures_until(self, second: int) -> int:
         """Return the number of visits since the switch that have ended without a page. Bots do not count."""
         return sum(0 <= at < second for at in self._failed_at)
 
-    def generate(self, until: int) -> None:
-        """Extend the traffic to this second."""
+    def _generate(self, until: int, share: float) -> None:
+        """Extend the traffic to this second. The new version gets this share of the visits."""
         begin, self._until = self._until, max(self._until, until)
         extra = self._extra[bisect(self._extra, (begin,)) : bisect(self._extra, (until,))]
-        version = self._change.new if until > 0 else self._change.old or self._site.respond
+        old = self._change.old or self._site.respond
         exchanges = []
         for visit in sorted([*self._site.visits(begin, until), *extra]):
-            exchanges += _with_redirects(visit, version)
+            exchanges += _with_redirects(visit, self._change.new if self._site.rng.random() < share else old)
             last = exchanges[-1]
             has_page = last.is_answered and last.response.status == 200 and not last.response.grpc_status
             if visit.follows_redirects and not has_page:
                 self._failed_at.append(visit.at)
-        self.exchanges += exchanges
         for exchange in exchanges:
             if self._site.rng.random() * len(exchanges) < SAMPLE_RATE * (until - begin):
                 self._report(exchange)
 
     def _report(self, exchange: Exchange) -> None:
         visit, response = exchange
-        path = path_pattern("GET", visit.path.partition("?")[0])
+        path = path_pattern(visit.method, visit.path.partition("?")[0])
         request = SampledRequest(next(self._ids), _time(visit.at), path, url=crc32(visit.path.encode()))
         if exchange.reported_at > ceil(visit.at) or not exchange.is_answered:
             self._reports[ceil(visit.at)].append(request)
         if exchange.is_answered:
-            source, target = locations_of("GET", f"https://shop.test{visit.path}", response.location)
+            source, target = locations_of(visit.method, f"https://shop.test{visit.path}", response.location)
             outcome = outcome_of(response.status, response.grpc_status)
             answered = replace(
                 request, outcome=outcome, waited=int(response.seconds * SECOND), source=source, target=target

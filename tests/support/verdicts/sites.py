@@ -32,6 +32,7 @@ class Visit(NamedTuple):
     path: str
     patience: float = 60
     follows_redirects: bool = True
+    method: str = "GET"
 
 
 @dataclass
@@ -51,6 +52,8 @@ class Site:
         self.impatient_share = rng.choice((0, 0.05, 0.3))
         self.history = min(max(_HISTORY / self.rate, 30), rng.choice((900, 86_400)))
         """For how long the leader has known the site."""
+        self.absence = (0.0, 0.0)
+        """The site has no ordinary visitors between these times."""
 
     def visits(self, begin: float, end: float) -> Iterator[Visit]:
         """Yield visits at random times. Bots and long polls come on top of the site's rate."""
@@ -59,6 +62,8 @@ class Site:
         at = begin
         while (at := at + rng.expovariate(self.rate * sum(shares))) < end:
             kind = rng.random() * sum(shares)
+            if self.absence[0] < at < self.absence[1]:
+                continue
             if kind < 1:
                 page = rng.choices(self.pages, cum_weights=self._weights)[0]
                 patience = rng.uniform(0.01, 2) if rng.random() < self.impatient_share else 60

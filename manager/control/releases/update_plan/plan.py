@@ -24,7 +24,7 @@ def with_plans(view: View, release: Release, memory: MemoryUse) -> Release:
     wanted = unpacked(release.specs).wanted
     names = dict.fromkeys(main_name(wanted[item.name]) for item in changed_services(release) if item.name in wanted)
     changes = [GroupChange(view, release, name, memory) for name in names if name in wanted]
-    wished = {change: replace(method_for(change), unplaceable=_unplaceable(change)) for change in changes}
+    wished = {change: replace(method_for(change), unplaceable=why_unplaceable(change)) for change in changes}
     plans: dict[str, UpdatePlan] = {}
     for change, plan in fitted(view, release, wished, memory).items():
         plans |= {member.name: _of_sidecar(change, plan) for member in change.members}
@@ -52,7 +52,7 @@ def _of_sidecar(change: GroupChange, plan: UpdatePlan) -> UpdatePlan:
     return replace(plan, why=why, key="", unplaceable="", may_lack_memory=False, task_limits={})
 
 
-def _unplaceable(change: GroupChange) -> str:
+def why_unplaceable(change: GroupChange) -> str:
     """Return why no node could run one of the new tasks, whatever room the others leave; empty if there is none."""
     view = change.view
     demands = {(step.new.requirements, step.new.node_id): step.new for step in change.steps}

@@ -203,7 +203,7 @@ def test_outage_is_found_for_as_long_as_it_lasts(pattern: str, is_outage: bool):
 
 @pytest.mark.parametrize("kind", [*MOSTLY_BROKEN, "its login gives 404", "its login loops", *ALL_GOOD])
 def test_generated_releases_are_reverted_only_if_they_are_broken(kind: str):
-    assert {Run(kind, 2, seed).watch().is_reverted for seed in range(2)} == {kind not in ALL_GOOD}
+    assert {Run(kind, 2, seed).release().is_reverted for seed in range(2)} == {kind not in ALL_GOOD}
 
 
 def test_outage_ends_with_its_failures_or_with_a_change_of_the_service():

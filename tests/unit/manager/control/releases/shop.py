@@ -54,9 +54,13 @@ class Shop(SmallCluster):
     def run(self, seconds: int) -> None:
         for _ in range(seconds):
             self.wait(1)
-            for task in list(self.store.tasks()):
-                if TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING and task.id not in self.keeps_running:
-                    self._run_task(task)
+            self.run_tasks()
+
+    def run_tasks(self) -> None:
+        """Let the nodes take the next step for each of their tasks."""
+        for task in list(self.store.tasks()):
+            if TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING and task.id not in self.keeps_running:
+                self._run_task(task)
 
     def _run_task(self, task: Task) -> None:
         image = task.spec.container.image

@@ -20,7 +20,7 @@ from manager.control.networks import create_network
 from manager.networks.ingress_state import IngressTable
 from manager.networks.network_state import NetworkTable
 from manager.routing.router_state import RouterTable
-from manager.verdict.request_log import from_sums
+from manager.verdict.request_log import RequestLog, from_sums
 from tests.support.memory.releases import server
 from tests.support.memory.router_cluster import RouterCluster
 from tests.unit.manager.control.releases.shop import Shop
@@ -105,6 +105,15 @@ class Site(Shop, RouterCluster):
     def running_images(self, name: str) -> list[str]:
         tasks: list[Task] = self.running(self.named(name).id)
         return sorted(task.spec.container.image for task in tasks)
+
+    def logs_of(self, name: str) -> list[RequestLog]:
+        return list(self._traffic_of(self.named(name).id).logs.values())
+
+    def run_until_change(self) -> None:
+        """Advance the clock until the route shop.test leads to other images."""
+        before = self.of_route()
+        while self.of_route() == before:
+            self.run(1)
 
     def request(self, name: str, requests: int, errors: int = 0) -> None:
         """Let the routers report requests to a service, and advance the clock by one second."""

@@ -94,10 +94,10 @@ def test_update_of_a_changed_service_supersedes_without_a_revert(name: str) -> N
     shop.deploy(*stack(1, "m:1"))
     shop.send(*stack(2, "m:5"))
     shop.update(shop.named(name).id, server(name, "own:1"))
+    release = shop.finish(2)
     shop.run(10)
-    release = release_of(shop, 2)
     assert (release.state, release.cause.code, release.cause.service) == (State.SUPERSEDED, Cause.CHANGED, name)
-    assert shop.images() == {"migrate": "m:5", "api": "api:2", "web": "web:1", name: "own:1"}
+    assert shop.images() == {"migrate": "m:5", "api": "api:2", "web": "web:2", name: "own:1"}
     assert differing_services(shop.store, release) == [name]
 
 

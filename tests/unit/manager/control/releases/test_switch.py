@@ -117,6 +117,7 @@ def test_scaling_down_removes_the_new_tasks_first_that_are_not_ready(site: Site)
     (last,) = (task for task in site.live(service.id) if task.slot == 3 and task.is_on_trial)
     site.report(last.id, TaskState.RUNNING)
     site.update(service.id, replace(service.spec, replicas=1))
+    site.wait(0.1)
     assert site.of_route() == ["web:2"]
 
 
@@ -331,6 +332,7 @@ def test_clients_return_to_the_old_task_while_the_new_one_is_lost():
     assert old.node_id != new.node_id
     site.seen.clear()
     site.set_state(new.node_id, NodeState.DOWN)
+    site.wait(0.1)
     assert versions_seen(site) == [[], ["web:1"], ["slow:3"]]
     assert site.finish(2).state == State.SUCCEEDED
     assert site.of_port() == ["slow:3"]
@@ -370,7 +372,7 @@ def serve(site: Site, number: int, name: str, errors: int) -> int:
 def test_version_that_gives_only_errors_is_reverted_within_30_requests(site: Site):
     site.request("web", 50)
     site.send(web("web:2"))
-    site.run(1)
+    site.run_until_change()
     assert serve(site, 2, "web", errors=4) <= 30
     release = site.finish(2)
     assert (release.state, release.cause.code) == (State.REVERTED, Cause.ERRORS)
@@ -428,6 +430,7 @@ def test_new_leader_watches_the_errors_again_with_the_stored_counts(site: Site):
 def test_release_that_fails_most_requests_is_reverted_however_few_came_before(site: Site, visits: int):
     site.request("web", visits)
     site.send(web("web:2"))
+    site.run_until_change()
     serve(site, 2, "web", errors=3)
     assert site.finish(2).state == State.REVERTED
 

@@ -8,7 +8,7 @@ from core.model.requests import Evidence, Regression, RequestOutcome
 from core.model.routes import Route
 from core.settings.releases import Cause, State
 from core.settings.routes import with_routes
-from tests.support.memory.releases import release_of, server
+from tests.support.memory.releases import release_of
 from tests.unit.manager.control.releases.site import PORT, Site, app
 
 OK, ERROR, HANG = RequestOutcome.SUCCESS, RequestOutcome.SERVER_ERROR, RequestOutcome.NO_RESPONSE
@@ -54,6 +54,7 @@ def test_good_release_stores_what_it_has_seen():
 def test_broken_path_is_named_in_the_evidence_but_not_in_the_cause():
     site = visited()
     site.send(web("web:2"))
+    site.run_until_change()
     serve(site, 2, {"GET /": [OK] * 40, "GET /orders": [ERROR]})
     release = site.finish(2)
     assert (release.state, release.cause.code) == (State.REVERTED, Cause.ERRORS)
@@ -68,6 +69,7 @@ def test_outage_during_the_last_release_is_not_counted_as_usual(before):
     visit(site, {"GET /": [ERROR] * 20})
     assert site.finish(2).state == State.SUCCEEDED
     site.send(web("web:2"), app("db", "db:2", **STOP_FIRST))
+    site.run_until_change()
     serve(site, 3, {"GET /": [ERROR] * 4})
     assert "and 0 of 50 before" in site.finish(3).cause.message
 
@@ -111,6 +113,7 @@ def test_errors_of_a_reverted_release_do_not_excuse_the_next():
     site = visited()
     for number, errors in ((2, 10), (3, 4)):
         site.send(web(f"web:{number}"))
+        site.run_until_change()
         serve(site, number, {"GET /": [ERROR] * errors + [OK] * (10 - errors)})
         assert site.finish(number).state == State.REVERTED
 
@@ -121,23 +124,6 @@ def test_renamed_service_is_compared_with_its_predecessor():
     while release_of(site, 2).state == State.RUNNING:
         visit(site, dict.fromkeys(("GET /", "GET /orders"), (RequestOutcome.CLIENT_ERROR,)), "front")
     assert site.finish(2).state == State.REVERTED
-
-
-@pytest.mark.parametrize(("other", "limit"), [(server, 6), (app, 13)])
-def test_route_is_judged_while_an_unrelated_service_starts(other, limit):
-    site = visited(other("other", "other:1"))
-    site.send(web("web:2"), other("other", "slow:500"))
-    assert serve(site, 2, {"GET /": [ERROR] * 10}) <= limit
-    assert release_of(site, 2).cause.code == Cause.ERRORS
-
-
-@pytest.mark.parametrize(("fields", "errors"), [(STOP_FIRST, 10), ({}, 6)])
-def test_server_without_depends_on_excuses_what_its_update_may_cause(fields, errors):
-    site = visited(app("db", "db:1", **fields))
-    site.send(web("web:2"), app("db", "slow:500", **fields))
-    for _ in range(40):
-        visit(site, {"GET /": [ERROR] * errors + [OK] * (10 - errors)})
-    assert release_of(site, 2).state == State.RUNNING
 
 
 def test_new_leader_allows_the_errors_of_a_page_that_was_always_broken():

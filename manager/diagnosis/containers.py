@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from core.docker.images import is_cluster_image
 from core.model import PortConfig, Protocol, PublishMode, Task, TaskState
-from core.settings.ready import accepts_clients, plain_address
+from core.settings.ready import accepts_clients, ingress_address, plain_address
 from core.units import format_rate, format_size
 from core.words import pluralize, shortened
 from manager.queries.finding import START_TIME, Code, Finding, Severity
@@ -19,6 +19,11 @@ SEARCHED_LINES = 200
 _MAX_LINE = 300
 """In bytes."""
 _CHECK_THE_CHECK = "correct the check or the program; a slow start must fit into start_period (--health-start-period)"
+ON_ALL_ADDRESSES = (
+    "let the program listen on 0.0.0.0; if it listens on $HOSTNAME, as Next.js does, set the environment variable "
+    "HOSTNAME=0.0.0.0"
+)
+"""$HOSTNAME has an address in each network of the task, and the Docker Engine lists them in any order."""
 
 
 def quoted(title: str, text: str) -> tuple[str, ...]:
@@ -46,7 +51,8 @@ def with_facts(finding: Finding, facts: ContainerFacts) -> list[Finding]:
     if finding.port:
         return [_with_route_port(finding, task, facts)]
     if finding.code is Code.RUNNING:
-        return [finding, *_not_listening(task, facts), *_health_of_running(task, facts)]
+        closed = [*_not_listening(task, facts), *_closed_to_services(task, facts)]
+        return [finding, *closed, *_health_of_running(task, facts)]
     if finding.code is Code.STARTING:
         return [_why_starting(finding, task, facts)]
     if facts.failed_checks:
@@ -120,6 +126,22 @@ def _not_listening(task: Task, facts: ContainerFacts) -> Iterator[Finding]:
         yield Finding(Code.NOT_LISTENING, severity, message, remedy, task, is_undecided)
 
 
+def _closed_to_services(task: Task, facts: ContainerFacts) -> Iterator[Finding]:
+    """Yield a finding for each TCP port that accepts visitors, but not the services in the task's own networks."""
+    ingress = ingress_address(task)
+    if not (ingress and task.spec.networks):
+        return
+    bound = [(item.port, plain_address(item.address)) for item in facts.sockets if item.protocol == Protocol.TCP]
+    for_visitors = {port for port, address in bound if str(address) == ingress}
+    for_services = {port for port, address in bound if str(address) != ingress and not address.is_loopback}
+    for port in sorted(for_visitors - for_services):
+        message = (
+            f"the task listens on port {port} only at {ingress}, its address in the ingress network, so other "
+            "services cannot connect to it"
+        )
+        yield Finding(Code.NOT_LISTENING, Severity.WARNING, message, ON_ALL_ADDRESSES, task)
+
+
 def _with_route_port(finding: Finding, task: Task, facts: ContainerFacts) -> Finding:
     """Return why the port of the finding's route is closed, or the finding if the port is open.
 
@@ -148,13 +170,10 @@ def _why_closed(source: str, port: PortConfig, sockets: Sequence[ListeningSocket
     leads = f"{source} leads to port {port.target_port}"
     if local := _on_port(port, sockets):
         address = min((plain_address(socket.address) for socket in local), key=lambda item: item.is_loopback)
-        remedy = "let the program listen on 0.0.0.0"
+        message = f"{leads}, on which the task listens only at {address}"
         if address.is_loopback:
-            return f"{leads}, on which the task listens only at {address}", remedy
-        return (
-            f"{leads}, on which the task listens only at {address}, not at its address in the ingress network",
-            f"{remedy}; if it listens on $HOSTNAME, as Next.js does, set the environment variable HOSTNAME=0.0.0.0",
-        )
+            return message, "let the program listen on 0.0.0.0"
+        return f"{message}, not at its address in the ingress network", ON_ALL_ADDRESSES
     message = f"{leads}, on which nothing in the task listens"
     others = sorted({socket.port for socket in sockets if socket.protocol == port.protocol})
     if not others:

@@ -7,6 +7,7 @@ from core.model import Readiness, ReadyState, Silence, Task, TaskState
 from core.settings import ready
 from core.settings.stops import StopReason
 from core.words import pluralize
+from manager.diagnosis.containers import ON_ALL_ADDRESSES
 from manager.diagnosis.failures import next_try
 from manager.diagnosis.kills import of_killed_task
 from manager.diagnosis.moves import moves, time_left
@@ -32,8 +33,7 @@ _LASTING = 60 * SECOND
 """After this time (ns), a wrong address or the status 500 is not taken for a part of the program's start."""
 _TO_BECOME_READY = {
     ReadyState.NOT_LISTENING: "if the program does not just start slowly, check the port's number and its output",
-    ReadyState.WRONG_ADDRESS: "let the program listen on 0.0.0.0; if it listens on $HOSTNAME, as Next.js does, set the "
-    "environment variable HOSTNAME=0.0.0.0",
+    ReadyState.WRONG_ADDRESS: ON_ALL_ADDRESSES,
     ReadyState.NO_RESPONSE: "if the program does not just load slowly, check that it speaks the route's protocol",
     ReadyState.SERVER_ERROR: "correct the program, so that it responds to the route's path or `check`; to start it "
     f"unchecked, set the service's label {ready.LABEL}={ready.OFF}",
@@ -57,6 +57,13 @@ def of_task(view: View, task: Task, now: int) -> list[Finding]:
     elif task.status.killed_after:
         found = [of_killed_task(view, task)]
     return about(Subject(SubjectKind.TASK, task.name, task.id), found)
+
+
+def of_closed_port(task: Task, message: str) -> Finding:
+    """Return the finding about a running task whose closed port has failed a release. It shows the task's output."""
+    readiness = task.status.readiness
+    has_wrong_address = readiness is not None and readiness.state is ReadyState.WRONG_ADDRESS
+    return Finding(Code.NOT_READY, Severity.ERROR, message, ON_ALL_ADDRESSES if has_wrong_address else "", task)
 
 
 def last_stopped(tasks: Iterable[Task]) -> Task | None:

@@ -59,7 +59,7 @@ class Code(StrEnum):
     NO_HEALTH_CHECK = "no-health-check"
     """The service has no health check."""
     NOT_LISTENING = "not-listening"
-    """A published port or a route leads to a port on which the task does not listen."""
+    """A published port or a route leads to a port on which the task does not listen, or other services cannot reach it."""
     NOT_INSPECTED = "not-inspected"
     """The task's node has not reported its health check and its ports."""
     PORT = "port"

@@ -13,8 +13,9 @@ from manager.control.for_teams import own_findings
 from manager.control.releases.progress import Judge
 from manager.control.releases.service_progress import Verdict
 from manager.control.releases.watch import running_watch_time
-from manager.diagnosis import Code, Finding, Severity, in_order, of_task
+from manager.diagnosis import Finding, in_order, of_task
 from manager.diagnosis.releases import sources_of_errors
+from manager.diagnosis.tasks import of_closed_port
 from manager.queries.releases import (
     changed_services,
     differing_services,
@@ -182,7 +183,7 @@ def _findings(view: View, release: Release, name: str, verdict: Verdict, now: in
     if cause is not None and task is not None:
         found = of_task(view, task, now)
         if cause.code == Cause.NOT_READY and not any(item.is_problem for item in found):
-            return [Finding(Code.NOT_READY, Severity.ERROR, cause.message, task=task)]  # this shows the task's output
+            return [of_closed_port(task, cause.message)]
         if found:
             return found
     if verdict.status is None or verdict.progress in (Progress.DONE, Progress.REVERTED):

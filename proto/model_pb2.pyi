@@ -6242,6 +6242,7 @@ class ReleaseOptions(_message.Message):
     MAY_STOP_FIRST_FIELD_NUMBER: _builtins.int
     ACCEPTS_ERRORS_FIELD_NUMBER: _builtins.int
     INPUTS_FIELD_NUMBER: _builtins.int
+    IS_STRICT_FIELD_NUMBER: _builtins.int
     is_ordered: _builtins.bool
     revert: _builtins.str
     timeout: _builtins.int
@@ -6254,6 +6255,7 @@ class ReleaseOptions(_message.Message):
     commit_time: _builtins.int
     is_restart: _builtins.bool
     accepts_errors: _builtins.bool
+    is_strict: _builtins.bool
     @_builtins.property
     def keep_paused(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -6281,10 +6283,11 @@ class ReleaseOptions(_message.Message):
         may_stop_first: _abc.Iterable[_builtins.str] | None = ...,
         accepts_errors: _builtins.bool = ...,
         inputs: Global___ReleaseInputs | None = ...,
+        is_strict: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["inputs", b"inputs", "origin", b"origin"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_errors", b"accepts_errors", "by", b"by", "client_host", b"client_host", "client_user", b"client_user", "commit", b"commit", "commit_time", b"commit_time", "inputs", b"inputs", "is_dirty", b"is_dirty", "is_ordered", b"is_ordered", "is_restart", b"is_restart", "keep_paused", b"keep_paused", "may_stop_first", b"may_stop_first", "message", b"message", "origin", b"origin", "revert", b"revert", "timeout", b"timeout"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_errors", b"accepts_errors", "by", b"by", "client_host", b"client_host", "client_user", b"client_user", "commit", b"commit", "commit_time", b"commit_time", "inputs", b"inputs", "is_dirty", b"is_dirty", "is_ordered", b"is_ordered", "is_restart", b"is_restart", "is_strict", b"is_strict", "keep_paused", b"keep_paused", "may_stop_first", b"may_stop_first", "message", b"message", "origin", b"origin", "revert", b"revert", "timeout", b"timeout"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -6709,6 +6712,7 @@ class ReleaseWatch(_message.Message):
     EVIDENCE_FIELD_NUMBER: _builtins.int
     IS_PROLONGED_FIELD_NUMBER: _builtins.int
     CHANGES_FIELD_NUMBER: _builtins.int
+    HAS_RECOVERED_FIELD_NUMBER: _builtins.int
     requests_before: _builtins.int
     errors_before: _builtins.int
     has_counts: _builtins.bool
@@ -6716,6 +6720,7 @@ class ReleaseWatch(_message.Message):
     passed_at: _builtins.int
     repeated_at: _builtins.int
     is_prolonged: _builtins.bool
+    has_recovered: _builtins.bool
     @_builtins.property
     def withdrawn(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -6738,10 +6743,11 @@ class ReleaseWatch(_message.Message):
         evidence: Global___Evidence | None = ...,
         is_prolonged: _builtins.bool = ...,
         changes: _abc.Iterable[Global___ReleaseCause] | None = ...,
+        has_recovered: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["evidence", b"evidence"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "errors_before", b"errors_before", "evidence", b"evidence", "has_counts", b"has_counts", "is_over", b"is_over", "is_prolonged", b"is_prolonged", "old_clients", b"old_clients", "passed_at", b"passed_at", "repeated_at", b"repeated_at", "requests_before", b"requests_before", "withdrawn", b"withdrawn"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "errors_before", b"errors_before", "evidence", b"evidence", "has_counts", b"has_counts", "has_recovered", b"has_recovered", "is_over", b"is_over", "is_prolonged", b"is_prolonged", "old_clients", b"old_clients", "passed_at", b"passed_at", "repeated_at", b"repeated_at", "requests_before", b"requests_before", "withdrawn", b"withdrawn"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

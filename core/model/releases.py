@@ -59,6 +59,8 @@ class ReleaseOptions:
     accepts_errors: bool = False
     """Whether failed requests only cause a warning."""
     inputs: ReleaseInputs | None = None
+    is_strict: bool = False
+    """Whether the release fails if it would be kept although paths became worse."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,6 +184,8 @@ class ReleaseWatch:
     """When a leader of version 0.5.0 began a second watch, for connection pools."""
     changes: tuple[ReleaseCause, ...] = ()
     """The users' updates of services that the release still judges. If it passes, it ends as superseded by them."""
+    has_recovered: bool = False
+    """Whether the paths with which the release was kept have worked again since."""
 
 
 @dataclass(frozen=True, slots=True)

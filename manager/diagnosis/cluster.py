@@ -9,7 +9,7 @@ from core.versions import mixed_versions
 from manager.diagnosis.clocks import of_clocks
 from manager.diagnosis.encryption import of_conversion
 from manager.diagnosis.nodes import of_nodes, subject_of_node
-from manager.diagnosis.releases import of_expiries, of_releases
+from manager.diagnosis.releases import of_expiries, of_releases, of_worse_paths
 from manager.diagnosis.route_check import RouteCheck
 from manager.images.findings import of_images
 from manager.notifications.notifiers import of_notifiers
@@ -39,7 +39,7 @@ def of_objects(view: View, now: int) -> list[Finding]:
         *of_teams(view),
         *of_tokens(view, now),
     )
-    of_stacks = (*of_releases(view, now), *of_expiries(view, now))
+    of_stacks = (*of_releases(view, now), *of_worse_paths(view, now), *of_expiries(view, now))
     of_cluster = (*_of_versions(view), *of_conversion(view), *of_notifiers(view))
     return [*of_cluster, *of_nodes(view, now), *of_clocks(view), *of_data, *of_stacks]
 

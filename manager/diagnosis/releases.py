@@ -3,7 +3,9 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
+from core.http_requests import is_asset
 from core.model import Node, NodeState, Release, Service, Task
+from core.model.requests import RequestOutcome
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, Cause, State
 from core.settings.stops import StopReason
@@ -22,6 +24,7 @@ from manager.queries.releases import (
     services_of,
 )
 from manager.queries.tasks import label_of
+from manager.queries.worse_paths import describe_paths, kept_paths, unrepaired_release
 from manager.state.store import View
 
 
@@ -37,6 +40,29 @@ def of_releases(view: View, now: int) -> Iterator[Finding]:
                 subject=Subject(SubjectKind.STACK, stack),
                 services=tuple(sorted(services)),
             )
+
+
+def of_worse_paths(view: View, now: int) -> Iterator[Finding]:
+    for stack in sorted({release.stack for release in view.all(Release)}):
+        release = unrepaired_release(releases_of(view, stack))
+        if release is not None and (services := services_of(view, stack)):
+            yield Finding(
+                Code.WORSE_PATHS,
+                Severity.NOTE if _may_be_intended(release, now) else Severity.WARNING,
+                f"release {release.number} was kept although {describe_paths(kept_paths(release))}",
+                "unless this is intended, deploy a correction or roll back. To see the paths",
+                command=f"pyswarm stack releases {stack}",
+                subject=Subject(SubjectKind.STACK, stack),
+                services=tuple(sorted(services)),
+            )
+
+
+def _may_be_intended(release: Release, now: int) -> bool:
+    """Return whether the user has accepted the errors, or has had time to react to pages that are only missing."""
+    paths = kept_paths(release)
+    only_removes_pages = all(item.outcome is RequestOutcome.CLIENT_ERROR and not is_asset(item.path) for item in paths)
+    age = now - (release.ended_at or release.meta.updated_at)
+    return release.options.accepts_errors or (only_removes_pages and age >= ROLLBACK_WARNING)
 
 
 def of_expiries(view: View, now: int) -> Iterator[Finding]:

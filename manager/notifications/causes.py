@@ -34,6 +34,7 @@ _URGENT_WARNINGS = (
     Code.RELEASE,
     Code.ROLLED_BACK,
     Code.VOLUME,
+    Code.WORSE_PATHS,
 )
 _REPORTED_SEPARATELY = (
     Code.DISK,

@@ -9,6 +9,7 @@ from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, KEPT_RECORDS, State
 from manager.control.releases.excuses import Silences
 from manager.control.releases.expiry import remove_expired
+from manager.control.releases.recoveries import Recoveries
 from manager.control.releases.renames import end_handovers
 from manager.control.releases.steps import Leader, Routing, advance
 from manager.control.releases.switches import undo_failed_switches
@@ -47,6 +48,7 @@ class ReleaseSupervisor:
     def __init__(self, ids: IdSource, routing: Routing, traffic: Traffic) -> None:
         self._silences = Silences()
         self._watches = Watches(traffic, self._silences)
+        self._recoveries = Recoveries(traffic)
         self._leader = Leader(ids, routing, self._watches)
         self._started_at = 0
         self._due: dict[str, int] = {}
@@ -111,6 +113,8 @@ class ReleaseSupervisor:
         end_handovers(tx, stack)
         _tidy(tx, stack, now)
         self._plan_next_check(tx, stack, now)
+        if (due := self._recoveries.check(tx, stack, now)) is not None:
+            self._due[stack] = min(due, self._due.get(stack, due))
 
     def _plan_next_check(self, tx: Transaction, stack: str, now: int) -> None:
         services = services_of(tx, stack).values()

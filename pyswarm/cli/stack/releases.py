@@ -25,14 +25,15 @@ from pyswarm.client.texts.releases import (
     inputs_of,
     message_of,
 )
-from pyswarm.client.texts.watch import evidence_block, evidence_text
+from pyswarm.client.texts.watch import evidence_block, evidence_text, worse_note
 from pyswarm.common import api
 
 _WITH_CAUSES = 5
 """The causes of failures, evidence and backups of this number of the newest releases are listed below the table."""
 _COLUMNS = ("Release", "State", "Created", "By", "Commit", "Restorable", "Message")
+_OTHER_FIELDS = ("Changed", "Backups", "Cause", "Evidence", "KeptWorse", "Inputs")
 LISTING = Listing(
-    headings={name: name.upper() for name in (*_COLUMNS, "Changed", "Backups", "Cause", "Evidence", "Inputs")},
+    headings={name: name.upper() for name in (*_COLUMNS, *_OTHER_FIELDS)},
     raw={},
     table="\t".join(f"{{{{.{name}}}}}" for name in _COLUMNS),
     quiet="{{.Release}}",
@@ -53,6 +54,8 @@ def releases(client: Client, stack: str, template: str, quiet: bool) -> None:
     for release in found[:_WITH_CAUSES] if LISTING.is_table(template, quiet) else ():
         if "Cause" in release:
             print_text(f"Release {release['Number']}: {cause_of(release['Cause'])}", err=True)
+        if note := worse_note(release):
+            print_text(f"Release {release['Number']} succeeded{note}", err=True)
         if "Evidence" in release:
             print_text(evidence_block(release), err=True)
         for restore in release.get("RestoreCommands", ()):
@@ -74,6 +77,7 @@ def _row(release: api.Release) -> Row:
         Backups=backups_of(release),
         Cause=cause_of(release["Cause"]) if "Cause" in release else "",
         Evidence=evidence_text(release),
+        KeptWorse="yes" if release.get("KeptWorse") else "",
         Inputs=inputs_of(release),
     )
 

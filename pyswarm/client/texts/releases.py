@@ -6,6 +6,7 @@ from core.clock import SECOND
 from core.settings.releases import FOR_DATA, Action, Cause, Pools, Progress, Spared, State
 from core.units import format_duration
 from pyswarm.client.formatting import seconds_of
+from pyswarm.client.texts.watch import worse_note
 from pyswarm.common import api
 
 _SHORT_COMMIT = 7
@@ -181,7 +182,7 @@ def ending(release: api.Release, errors: Sequence[str] = ()) -> Iterator[str]:
     name = f"Release {release['Number']}"
     if release["State"] == State.SUCCEEDED:
         seconds = round(seconds_of(release["EndedAt"]) - seconds_of(release["CreatedAt"]))
-        yield f"{name} succeeded in {format_duration(seconds * SECOND)}"
+        yield f"{name} succeeded in {format_duration(seconds * SECOND)}{worse_note(release)}"
         return
     if release["State"] == State.SUPERSEDED:
         yield f"{name} was superseded, and is not reverted. See `pyswarm stack releases {stack}`"

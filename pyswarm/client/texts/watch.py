@@ -17,6 +17,13 @@ def live_note(release: api.Release) -> str:
     return f"the change is live. You may leave: the cluster watches it for {duration}{undo}"
 
 
+def worse_note(release: api.Release) -> str:
+    """Return what follows `succeeded` for a release that was kept although paths became worse; else an empty text."""
+    if not release.get("KeptWorse"):
+        return ""
+    return ", but paths were worse for a while" if release.get("Recovered") else ", but paths became worse"
+
+
 def evidence_lines(release: api.Release) -> list[str]:
     """Return a summary, and then the worst paths. Return no line if no route was watched."""
     evidence = release.get("Evidence")

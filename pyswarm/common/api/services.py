@@ -340,6 +340,11 @@ class Release(TypedDict):
     Backups: NotRequired[list[ReleaseBackup]]
     FirstFailure: NotRequired[FirstFailure]
     Evidence: NotRequired[Evidence]
+    KeptWorse: NotRequired[bool]
+    """Whether the release has succeeded although paths became worse."""
+    Recovered: NotRequired[bool]
+    """Whether these paths have worked again since."""
+    Strict: NotRequired[bool]
     WatchProlonged: NotRequired[bool]
     WatchTime: NotRequired[int]
     """The planned length of the watch, while all services have the new version."""

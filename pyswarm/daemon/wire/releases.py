@@ -17,6 +17,7 @@ from core.model.requests import Evidence, Regression
 from core.settings.releases import ACTIVE, NO_LIMIT, Action, Revert
 from manager.control.releases.planning import about_service, with_credentials
 from manager.queries.releases import restore_commands, unpacked
+from manager.queries.worse_paths import kept_paths
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_none, omit_zero
 from pyswarm.daemon.wire.fields import Fields
@@ -59,6 +60,7 @@ def _read_options(fields: Fields, by: str) -> ReleaseOptions:
         keep_paused=fields.texts("KeepPaused"),
         may_stop_first=fields.texts("MayStopFirst"),
         accepts_errors=fields.flag("AcceptErrors"),
+        is_strict=fields.flag("Strict"),
         timeout=fields.integer("Timeout", low=NO_LIMIT),
         message=fields.text("Message"),
         commit=fields.text("Commit"),
@@ -144,6 +146,9 @@ def show_release(release: Release, details: Mapping[str, api.ReleaseProgress], w
             RevertCause=_show_cause(release.revert_cause) if release.revert_cause else None,
             Backups=[_show_backup(backup) for backup in release.backups],
             RestoreCommands=restore_commands(release),
+            Strict=options.is_strict,
+            KeptWorse=bool(kept_paths(release)),
+            Recovered=release.watch is not None and release.watch.has_recovered,
             WatchProlonged=release.watch is not None and release.watch.is_prolonged,
             Evidence=_show_evidence(release.watch.evidence) if release.watch and release.watch.evidence else None,
         ),

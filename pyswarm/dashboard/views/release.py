@@ -22,7 +22,7 @@ from pyswarm.common import api
 from pyswarm.common.spec_changes import other_versions
 from pyswarm.dashboard.views.parts import Cell, Column, Context, View, age, cell, facts, link, table, unread
 from pyswarm.dashboard.views.reasons import with_commands
-from pyswarm.dashboard.views.releases import buttons_of_release, releases_of, tone_of
+from pyswarm.dashboard.views.releases import buttons_of_release, releases_of, state_text, tone_of
 from pyswarm.dashboard.views.settings import change_texts
 
 _ACTIONS: dict[str, str] = {Action.CREATE: "new service", Action.REMOVE: "removed", Action.RUN: "starts again"}
@@ -48,7 +48,7 @@ def release_page(context: Context, stack: str, number: str) -> View:
 def _facts(release: api.Release) -> list[View]:
     inputs = input_texts(release["Inputs"]) if "Inputs" in release else {}
     return facts(
-        State=cell(release["State"], tone=tone_of(release)),
+        State=cell(state_text(release), tone=tone_of(release)),
         Stack=cell(release["Stack"], to=link("stack", release["Stack"], "releases")),
         Created=age(seconds_of(release["CreatedAt"])),
         By=author_of(release),

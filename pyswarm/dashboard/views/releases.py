@@ -6,7 +6,7 @@ from core.settings.releases import ACTIVE, State
 from pyswarm.client.connection import ApiPath
 from pyswarm.client.formatting import seconds_of
 from pyswarm.client.texts.releases import author_of, backups_of, cause_of, changed_services, commit_of, message_of
-from pyswarm.client.texts.watch import evidence_text
+from pyswarm.client.texts.watch import evidence_text, worse_note
 from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.parts import Cell, Column, Context, Tone, View, age, cell, link, table
@@ -28,7 +28,13 @@ def release_link(release: api.Release | api.ImageRelease) -> str:
 
 
 def tone_of(release: api.Release) -> Tone:
+    if release.get("KeptWorse") and not release.get("Recovered"):
+        return "busy"
     return _TONES.get(release["State"], "bad")
+
+
+def state_text(release: api.Release) -> str:
+    return release["State"] + worse_note(release)
 
 
 def last_release(releases: Sequence[api.Release]) -> Cell:
@@ -36,7 +42,7 @@ def last_release(releases: Sequence[api.Release]) -> Cell:
     if not releases:
         return ""
     newest = releases[0]
-    return cell(f"{newest['Number']} {newest['State']}", to=release_link(newest), tone=tone_of(newest))
+    return cell(f"{newest['Number']} {state_text(newest)}", to=release_link(newest), tone=tone_of(newest))
 
 
 def release_buttons(releases: Sequence[api.Release]) -> View | None:

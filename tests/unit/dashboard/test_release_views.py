@@ -70,3 +70,19 @@ def test_only_deployers_get_the_names_of_variables_and_nobody_their_values(role:
     shown = texts(view(found, "/stack/shop?values=shown"))
     assert ("PASSWORD" in shown) is may_read
     assert "hunter2" not in shown
+
+
+@pytest.mark.parametrize(
+    ("fields", "text", "tone"),
+    [
+        ({}, "succeeded", "good"),
+        ({"KeptWorse": True}, "succeeded, but paths became worse", "busy"),
+        ({"KeptWorse": True, "Recovered": True}, "succeeded, but paths were worse for a while", "good"),
+    ],
+)
+def test_release_with_worse_paths_is_not_plain_green(fields: Json, text: str, tone: str):
+    found = shop(release(1, **fields))
+    for page in ("/stack/shop/releases/1", "/stack/shop/releases"):
+        facts = [item["value"] for item in view(found, page)["heading"]["facts"]]
+        (state,) = (item for item in facts if isinstance(item, dict) and item["text"].endswith(text))
+        assert state["tone"] == tone

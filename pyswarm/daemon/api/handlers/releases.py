@@ -58,6 +58,7 @@ async def deploy(request: web.Request) -> web.Response:
     Under the policy `safe`, each changed or restarted service has a [`Plan`](stacks.md#the-plan-of-a-release).
     `MayStopFirst` names the services that may stop first if the nodes have no room for one more task.
     With `AcceptErrors`, failed requests do not fail the release.
+    With `Strict`, it fails instead of being kept although paths became worse.
     If a dry run is refused, the audit trail names its `intent`: `deploy`, `remove`, `rollback` or `run`.
     The request can have `Content-Encoding: deflate`.
     """
@@ -93,6 +94,7 @@ async def inspect(request: web.Request) -> web.Response:
     """Return a release with the `Progress` and the `Findings` of its services. `specs` adds their specs.
 
     During the watch, `WatchTime` has its planned length. Then [`Evidence`](watch.md#the-evidence) says what it saw.
+    `KeptWorse` is set if it has succeeded although paths became worse, and `Recovered` once they have worked again.
     While a service has old and new tasks for a switch, `Switched` says whether the new ones have the clients.
     `Pools` is `old` while connection pools still use the old tasks, and `new` once they have moved. Only a manager of
     version 0.5.0 sets `SecondWatch`, while it repeats the watch for them.

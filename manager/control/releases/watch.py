@@ -13,6 +13,7 @@ from manager.control.releases.exposure import Exposure, exposure_of, has_all_ser
 from manager.control.releases.outgoing import outgoing_tasks
 from manager.control.releases.service_progress import Verdict, is_past_timeout
 from manager.queries.releases import changed_services, is_first, services_of
+from manager.queries.worse_paths import broken_paths, describe_paths
 from manager.routing.traffic import Traffic
 from manager.state.store import Transaction, View
 from manager.state.store.level import level_of
@@ -113,6 +114,9 @@ class Watches:
         must_decide = now >= planned_end and release.options.timeout and is_past_timeout(release, now + _TIME_TO_END)
         if must_decide or all(route.has_passed(planned_end, now) for route in state.routes.values()):
             watch = _with_evidence(tx, release.watch, state, now)
+            if release.options.is_strict and (paths := broken_paths(watch.evidence)):
+                tx.change(release, watch=watch)
+                return ReleaseCause(Cause.ERRORS, f"the release is strict, and {describe_paths(paths)}")
             tx.change(release, watch=replace(watch, is_over=True, passed_at=now))
         elif now >= state.ends_at and not release.watch.is_prolonged and level_of(tx) >= LEVEL_0_6:
             tx.change(release, watch=replace(release.watch, is_prolonged=True))

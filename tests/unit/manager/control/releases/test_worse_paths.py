@@ -7,7 +7,7 @@ import pytest
 from core.levels import LEVEL_0_6
 from core.model import ReleaseOptions, ReleaseRequest
 from core.model.requests import RequestOutcome
-from core.settings.releases import Revert, State
+from core.settings.releases import Cause, Revert, State
 from manager.diagnosis import Code, Finding, Severity
 from manager.diagnosis.cluster import of_objects
 from manager.notifications.causes import problems_in
@@ -66,8 +66,8 @@ def test_release_without_scripts_is_an_urgent_message_without_a_path():
 
 
 @pytest.mark.parametrize("paths", HARMLESS.values(), ids=HARMLESS)
-def test_harmless_change_is_no_finding(paths):
-    site = released(paths)
+def test_harmless_change_is_no_finding_and_passes_a_strict_release(paths):
+    site = released(paths, is_strict=True)
     assert (release_of(site, 2).state, findings(site)) == (State.SUCCEEDED, [])
 
 
@@ -77,6 +77,15 @@ def test_only_a_page_that_may_be_removed_on_purpose_becomes_a_note(paths, later)
     assert severities(site) == [Severity.WARNING]
     site.wait(3600)
     assert severities(site) == [later]
+
+
+@pytest.mark.parametrize("paths", [WITHOUT_SCRIPTS, WITHOUT_PAGE])
+def test_strict_release_is_reverted_instead(paths):
+    site = released(paths, is_strict=True)
+    release = release_of(site, 2)
+    assert (release.state, release.cause.code, release.watch.evidence.worse_paths) == (State.REVERTED, Cause.ERRORS, 1)
+    assert release.watch.evidence.worst[0].path.removeprefix("GET ") not in release.cause.message
+    assert (site.of_route(), findings(site)) == (["web:1"] * 3, [])
 
 
 def test_accepted_errors_alert_nobody():

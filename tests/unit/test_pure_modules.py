@@ -35,7 +35,7 @@ PURE_MODULES = {
     "manager/notifications": "*",
     "manager/orchestrator": "*",
     "manager/queries": "bindings constraints encryption finding ingress_network last_servers lookup mounts nodes paths"
-    " cluster_time pressure waits"
+    " cluster_time pressure waits worse_paths"
     " releases clients data handover team_fields team_references team_refusal team_rules teams",
     "manager/routing": "claims fallbacks feed image ports router_commands"
     " router_keeper router_state servers settings traffic",

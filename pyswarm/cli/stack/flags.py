@@ -198,6 +198,12 @@ accept_errors_option = click.option(
     is_flag=True,
     help="Keep the release even if requests fail that have worked before, and only warn.",
 )
+until_live_option = click.option(
+    "--until-live",
+    is_flag=True,
+    help="Exit when the change serves, and leave its watch to the cluster. The exit code then says nothing about a "
+    "later revert.",
+)
 _OPTIONS = (
     message_option,
     click.option(
@@ -232,6 +238,7 @@ _OPTIONS = (
         help="Exit immediately instead of waiting for the services (default: wait, but under the policy swarm "
         "only if the stack has routes).",
     ),
+    until_live_option,
     wait_options,
     click.option(
         "--rollback-on-failure",
@@ -240,6 +247,11 @@ _OPTIONS = (
         "--detach=false. With =false, the policy safe does not undo a failed release.",
     ),
     accept_errors_option,
+    click.option(
+        "--strict",
+        is_flag=True,
+        help="Revert the release if any path fails that has worked before, even a page that may be removed on purpose.",
+    ),
 )
 
 
@@ -257,10 +269,20 @@ def deploy_options(command: F) -> F:
     return command
 
 
+def is_until_live(given: Mapping[str, FlagValue]) -> bool:
+    """Return the value of --until-live. Raise UsageError if the command has --detach too."""
+    if given["until_live"] and given["detach"]:
+        raise click.UsageError("--until-live cannot be used with --detach")
+    return bool(given["until_live"])
+
+
 def options_of(given: Mapping[str, FlagValue]) -> DeployOptions:
     """Return the options for the values of the flags that `deploy_options` adds."""
     if given["prune"] and given["services"]:
         raise click.UsageError("--prune needs the whole stack: leave out the flag, or the names of the services")
+    if given["strict"] and given["accept_errors"]:
+        raise click.UsageError("--strict cannot be used with --accept-errors")
+    implies_wait = given["timeout"] is not None or given["rollback_on_failure"] or given["until_live"]
     name_source = click.get_current_context().get_parameter_source("stack")
     return DeployOptions(
         has_default_name=name_source is not click.core.ParameterSource.COMMANDLINE,
@@ -270,10 +292,12 @@ def options_of(given: Mapping[str, FlagValue]) -> DeployOptions:
         resolve_image=given["resolve_image"],
         moved_tags=given["moved_tags"],
         with_registry_auth=given["with_registry_auth"],
-        wait=given["detach"] is False or given["timeout"] is not None or bool(given["rollback_on_failure"]),
+        wait=given["detach"] is False or bool(implies_wait),
+        until_live=is_until_live(given),
         timeout=given["timeout"],
         rollback_on_failure=given["rollback_on_failure"],
         accept_errors=given["accept_errors"],
+        strict=given["strict"],
         policy=given["release_policy"],
         message=given["message"],
         ttl=given["ttl"],

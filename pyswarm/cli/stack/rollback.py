@@ -5,7 +5,15 @@ import click
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import FlagValue, command
 from pyswarm.cli.service.flags import detach_option
-from pyswarm.cli.stack.flags import accept_errors_option, complete_stacks, default_stack, message_option, wait_options
+from pyswarm.cli.stack.flags import (
+    accept_errors_option,
+    complete_stacks,
+    default_stack,
+    is_until_live,
+    message_option,
+    until_live_option,
+    wait_options,
+)
 from pyswarm.cli.stack.plan import show_values_option
 from pyswarm.cli.volume.notes import print_problems_of
 from pyswarm.cli.waiting import pass_waiting_client
@@ -24,6 +32,7 @@ from pyswarm.client.lookups import services_by_name
 @accept_errors_option
 @message_option
 @detach_option
+@until_live_option
 @wait_options
 @show_values_option
 @pass_waiting_client
@@ -32,6 +41,7 @@ def rollback(client: Client, /, stack: str | None, release: int | None, **given:
     options = DeployOptions(
         with_registry_auth=given["with_registry_auth"],
         wait=not given["detach"],
+        until_live=is_until_live(given),
         timeout=given["timeout"],
         rollback_on_failure=False,
         accept_errors=given["accept_errors"],

@@ -77,6 +77,11 @@ def deploy_stack(client: Client, prepared: Prepared, options: DeployOptions, rep
         deploy_directly(client, desired, before, headers, hints, options, reporter)
         return
     stack, release = desired.name, response.get("Release")
+    if options.strict and release and not release.get("Strict"):  # the request has joined a running release
+        raise OperationFailed(
+            f"release {release['Number']} already deploys these files, without --strict: wait for its end, or run "
+            f"`pyswarm stack cancel {stack}` and deploy again"
+        )
     _report_changes(desired, before, response, options, reporter)
     if options.ttl is not None:
         reporter.warn(ttl_note(stack, options.ttl))

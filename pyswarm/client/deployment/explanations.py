@@ -44,12 +44,13 @@ def read_explanation(client: Client, name: str) -> api.Explanation:
 
 
 def release_findings(client: Client, stack: str) -> list[api.Finding]:
-    """Return a finding if the stack's newest release runs, or has not succeeded."""
-    return unless_not_found(client.ask, release_findings_read(stack)) or []
+    """Return a finding if the stack's newest release runs, has not succeeded, or has left paths worse."""
+    found = unless_not_found(client.ask, release_findings_read(stack)) or ()
+    return [item for item in found if item["Code"] in ("release", "worse-paths")]
 
 
 def release_findings_read(stack: str) -> Read[list[api.Finding]]:
-    return Read(FINDINGS, {"filters": {"stack": [stack], "code": ["release"]}})
+    return Read(FINDINGS, {"filters": {"stack": [stack], "subject": ["stack"]}})  # older daemons refuse newer codes
 
 
 def ttl_notes(client: Client, stack: str = "") -> list[str]:

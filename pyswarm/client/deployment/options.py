@@ -24,12 +24,16 @@ class DeployOptions(NamedTuple):
     """Whether to send the credentials that `docker login` has saved."""
     wait: bool = False
     """Whether to wait until the services have converged."""
+    until_live: bool = False
+    """Whether the wait ends when the change serves, before its watch is over."""
     timeout: int | None = None
     """The limit of the wait in nanoseconds: 0 for no limit, None for the default."""
     rollback_on_failure: bool | None = None
     """Whether to return to the earlier state after a failure; None if the policy decides."""
     accept_errors: bool = False
     """Whether requests that fail in the watch only cause a warning."""
+    strict: bool = False
+    """Whether a release fails if it would be kept although paths became worse."""
     policy: str | None = None
     """The release policy. `with_cluster_settings` replaces None by the cluster's."""
     has_releases: bool = False

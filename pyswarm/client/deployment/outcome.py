@@ -39,12 +39,13 @@ def await_outcome(
     timeout: int | None,
     reporter: Reporter,
     unchanged: Collection[str] = (),
+    is_watched: bool = False,
 ) -> dict[str, Verification]:
     """Wait until the findings about the services are decided, and return them. Raise OperationFailed for errors.
 
     `timeout` is in nanoseconds: 0 for no limit, and None for the default. `unchanged` are the services that a
     successful release has left alone. If they lack a node that is down, this is only reported. So are all findings
-    about cron jobs.
+    about cron jobs. With `is_watched`, the release is still in its watch, so its unfinished updates delay nothing.
     """
     limit = DEFAULT_TIMEOUT if timeout is None else timeout
     show = reporter.start_progress()
@@ -54,6 +55,8 @@ def await_outcome(
     advice = f"Check the stack with `pyswarm stack ps {stack}`."
     while True:
         found = across_restarts(lambda: _read(client, names), advice, reporter.warn)
+        if is_watched:
+            found = {name: [item for item in items if item["Kind"] != "update"] for name, items in found.items()}
         judged = {name: items for name, items in found.items() if _is_judged(items, name in unchanged)}
         pending = {name: [item for item in items if _is_pending(item)] for name, items in judged.items()}
         pending = {name: items for name, items in pending.items() if items}

@@ -24,7 +24,7 @@ from pyswarm.client.progress.verification import Verification
 from pyswarm.client.retry import INTERVAL, across_restarts
 from pyswarm.client.texts.findings import causes_in, findings_of, lines_of
 from pyswarm.client.texts.releases import backup_progress, cause_of, changed_services, ending, progress_of
-from pyswarm.client.texts.watch import evidence_block, live_note, warning_about
+from pyswarm.client.texts.watch import evidence_block, left_note, live_note, warning_about
 from pyswarm.common import api
 
 _ENDED_BY_USERS = (Cause.CANCELLED, Cause.SUPERSEDED, Cause.CHANGED)
@@ -83,17 +83,39 @@ class ReleaseWait:
                 raise ReleaseFailed(sent)
             return
         changed = [item["Name"] for item in changed_services(release) if item["Action"] != Action.REMOVE]
+        names = list(dict.fromkeys([*changed, *others]))
+        unchanged = set(others) - set(changed) if release else ()
         if release:
-            release = self.until_end(release)
+            release = self.until_end(release, or_live=self._options.until_live)
+            if _is_live(release):
+                if self._report_live(release, names, unchanged):
+                    return
+                release = self.until_end(release)
             self._has_ended = True
             if "Cause" in release:
                 for line in self._retried(partial(kills_in, self._client, release)):
                     self._reporter.warn(line)
                 raise ReleaseFailed(release, self._errors_after_revert(release))
             self._report_evidence(release)
-        names = list(dict.fromkeys([*changed, *others]))
-        unchanged = set(others) - set(changed) if release else ()
         self._report_outcome(release, names, unchanged)
+
+    def _report_live(self, release: api.Release, names: Sequence[str], unchanged: Collection[str]) -> bool:
+        """Report the stack's findings and URLs during the watch. Return False if the release has failed meanwhile."""
+        timeout = self._options.timeout
+        try:
+            found = await_outcome(self._client, self._stack, names, timeout, self._reporter, unchanged, is_watched=True)
+        except OperationFailed as error:
+            if self._has_failed(release):
+                return False
+            raise OperationFailed(f"{error.message}\nRelease {release['Number']} continues. {self._advice}") from None
+        if self._has_failed(release):
+            return False
+        self._reporter.status(left_note(release))
+        conclude(self._stack, found, self._reporter)
+        return True
+
+    def _has_failed(self, release: api.Release) -> bool:
+        return "Cause" in next(self._polls(release))
 
     def _report_evidence(self, release: api.Release) -> None:
         if "Evidence" not in release:
@@ -125,13 +147,19 @@ class ReleaseWait:
         names = [item["Name"] for item in release["Services"] if not (item.get("OneShot") or "NotReverted" in item)]
         return self._retried(lambda: errors_of(self._client, names))
 
-    def until_end(self, release: api.Release) -> api.Release:
-        """Show the progress, then the cause of a failure, and then the revert. Return the ended release."""
+    def until_end(self, release: api.Release, or_live: bool = False) -> api.Release:
+        """Show the progress, then the cause of a failure, and then the revert. Return the ended release.
+
+        With `or_live`, return it as soon as all its services serve with their new version.
+        """
         is_told = False
         show = self._reporter.start_progress()
         begin = time.monotonic()
         limit = self._options.timeout if release["Revert"] == Revert.NEVER else 0  # else it is the leader's deadline
         for found in self._polls(release):
+            if or_live and _is_live(found):
+                show([Line(item["Name"], _live_text(item)) for item in found["Services"] if "Progress" in item])
+                break
             if not is_told:
                 backups = [Line(f"volume {name}", text) for name, text in backup_progress(found).items()]
                 show([*backups, *self._retried(partial(self._lines, found))])
@@ -188,7 +216,7 @@ class ReleaseWait:
         texts = {item["Name"]: progress_of(item) for item in items}
         texts |= self._detailed_texts(release, busy)
         lines = [Line(name, text) for name, text in texts.items()]
-        if "WatchTime" in release:
+        if _is_live(release):
             lines.append(Line(f"release {release['Number']}", live_note(release)))
         return lines + warnings_of([self._details[item["Name"]] for item in busy])
 
@@ -249,10 +277,20 @@ class ReleaseWait:
             yield from (line for line in (f"    {message}", *rest) if line.strip() not in cause["Message"])
 
 
+def _is_live(release: api.Release) -> bool:
+    return "WatchTime" in release
+
+
+def _live_text(item: api.ReleasedService) -> str:
+    return "live" if item["Progress"] == Progress.WATCHING else progress_of(item)
+
+
 def _evidence_of_failure(release: api.Release) -> Iterator[str]:
     if "Evidence" in release:
         yield evidence_block(release)
-        if not release.get("IsRestart"):
+        if release.get("Strict"):
+            yield "If this is intended, repeat the command with --accept-errors instead of --strict"
+        elif not release.get("IsRestart"):
             yield "If this is intended, repeat the command with --accept-errors"
 
 

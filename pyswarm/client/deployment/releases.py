@@ -64,6 +64,10 @@ def with_cluster_settings(client: Client, options: DeployOptions, reporter: Repo
         require_releases(options, "--ttl")
     if options.accept_errors and level < LEVEL_0_6:
         raise OperationFailed("--accept-errors needs version 0.6.0: update pyswarm on all managers")
+    if options.strict and level < LEVEL_0_7:
+        raise OperationFailed("--strict needs version 0.7.0: update pyswarm on all managers")
+    if options.strict and policy != SAFE:
+        raise OperationFailed("--strict needs the watch of the release policy safe: add --release-policy=safe")
     return options
 
 
@@ -102,6 +106,8 @@ def try_release(
             raise
         if options.ttl is not None:
             raise OperationFailed(f"--ttl needs a release, but {error.reason}") from None
+        if options.strict:
+            raise OperationFailed(f"--strict needs a release, but {error.reason}") from None
         reporter.warn(
             f"WARNING: {error.reason}\n"
             "`stack deploy` changes the services one by one instead. "
@@ -161,7 +167,7 @@ def settings_of(options: DeployOptions) -> Mapping[str, object]:
         "Revert": options.revert,
         "Timeout": NO_LIMIT if options.timeout == 0 else options.timeout or 0,
         "Message": options.message,
-        **omit_zero(AcceptErrors=options.accept_errors),
+        **omit_zero(AcceptErrors=options.accept_errors, Strict=options.strict),
         **sender(),
     }
 

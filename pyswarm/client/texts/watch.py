@@ -10,11 +10,20 @@ _OUTCOMES = {outcome.name.lower(): text for outcome, text in OUTCOME_TEXTS.items
 
 
 def live_note(release: api.Release) -> str:
-    undo = "" if release["Revert"] == Revert.NEVER else ", and reverts it if it fails"
     if release.get("WatchProlonged"):
         return "some requests have failed or are still open, so the watch waits for more"
-    duration = format_duration(release["WatchTime"])
-    return f"the change is live. You may leave: the cluster watches it for {duration}{undo}"
+    return f"the change is live. You may leave: {_watch_of(release)}"
+
+
+def left_note(release: api.Release) -> str:
+    """Return the last words of a command that does not wait for the watch."""
+    result = f"`pyswarm stack releases {release['Stack']}` shows the result"
+    return f"Release {release['Number']} is live: {_watch_of(release)}. {result}"
+
+
+def _watch_of(release: api.Release) -> str:
+    undo = "" if release["Revert"] == Revert.NEVER else ", and reverts it if it fails"
+    return f"the cluster watches it for {format_duration(release['WatchTime'])}{undo}"
 
 
 def worse_note(release: api.Release) -> str:

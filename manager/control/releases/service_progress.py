@@ -24,6 +24,7 @@ from core.settings.service import settings_of
 from core.timing import RETRY_LIMIT
 from core.units import format_duration
 from manager.control.releases.allowed_waits import end_of_allowed_waits
+from manager.control.releases.first_crashes import has_only_crashed
 from manager.control.releases.one_shots import is_busy
 from manager.control.releases.restarts import force_update_of
 from manager.diagnosis import Code, Finding, Phase, RouteCheck, ServiceStatus, Severity, status_of
@@ -251,7 +252,12 @@ class ServiceJudge:
         if not self._member.is_one_shot and (is_paused or self._has_failed_unproved()):
             return True
         failing_since = min((streak.since for streak in streaks), default=self._now)
-        return self._keeps_failing() and self._is_late(max(self._sent_at, failing_since))
+        return self._keeps_failing() and (self._is_late(max(self._sent_at, failing_since)) or self._has_only_crashed())
+
+    def _has_only_crashed(self) -> bool:
+        release = self._release
+        may_end_early = self._is_first and release.watch is not None and is_past_timeout(release, self._now)
+        return may_end_early and has_only_crashed(self._view, release, self._service, self._status, self._now)
 
     def _attempts(self, task: Task) -> int:
         """Return the number of failures of the task and of its predecessors, without the excused ones."""

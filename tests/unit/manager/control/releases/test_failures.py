@@ -124,11 +124,11 @@ def test_running_one_shot_and_no_limit_outlast_ten_minutes(spec, timeout: int) -
     assert release_of(shop, 1).state == State.RUNNING
 
 
-@pytest.mark.slow
-def test_first_release_retries_for_five_minutes_and_is_left_alone() -> None:
+def test_first_release_retries_for_a_minute_and_is_left_alone() -> None:
     shop = Shop()
     shop.send(migration("fails:1", retries=True), server("db", "db:1"), server("web", "web:1", after="migrate"))
-    shop.run(295)
+    shop.run(55)
+    assert release_of(shop, 1).state == State.RUNNING
     release = shop.finish(1, 15)
     assert (release.state, release.cause.code) == (State.FAILED, Cause.ONE_SHOT_FAILED)
     assert set(spared(release).values()) == {Spared.FIRST_RELEASE}

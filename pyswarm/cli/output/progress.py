@@ -22,7 +22,7 @@ class PlainLines:
         self._last: dict[str, set[str]] = {}
 
     def text_of(self, lines: Sequence[Line]) -> str:
-        lines = [Line(line.label, line.logged) if line.logged else line for line in lines]
+        lines = [Line(line.label, line.logged) if line.logged else line for line in lines if line.is_logged]
         changed = [line for line in lines if line.progress is None and line.text not in self._last.get(line.label, ())]
         self._last.update({line.label: set() for line in lines})
         for line in lines:

@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import TypeVar
 
@@ -218,7 +219,9 @@ class ReleaseWait:
         lines = [Line(name, text) for name, text in texts.items()]
         if _is_live(release):
             lines.append(Line(f"release {release['Number']}", live_note(release)))
-        return lines + warnings_of([self._details[item["Name"]] for item in busy])
+        warnings = warnings_of([self._details[item["Name"]] for item in busy])
+        # A failure ends with its task's output, so a log would have it twice.
+        return lines + [replace(line, is_logged=not line.is_output) for line in warnings]
 
     def _detailed_texts(self, release: api.Release, busy: Sequence[api.ReleasedService]) -> dict[str, str]:
         """Read the progress of the busy services' tasks, and return its texts by service name."""

@@ -37,6 +37,10 @@ class Line:
     """The text for logs and pipes, which get no bars. It should change less often than `text`."""
     is_detail: bool = False
     """Whether the line belongs to the warning above it."""
+    is_output: bool = False
+    """Whether the line quotes a task or its health check."""
+    is_logged: bool = True
+    """Whether logs and pipes get the line. They cannot remove it again, as a terminal does."""
 
 
 @dataclass(frozen=True)

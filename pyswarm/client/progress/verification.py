@@ -137,7 +137,8 @@ class Verification:
             else:
                 key = _without_numbers(text), False
                 logged = self._first_texts.setdefault(key, before.get(key, logged))
-            yield Line(label, text, logged=logged, is_detail=position > 0)
+            is_output = 0 < position <= len(finding.get("Details", ()))
+            yield Line(label, text, logged=logged, is_detail=position > 0, is_output=is_output)
 
     def _refresh(self, has_ended: bool, now: float) -> None:
         is_final = has_ended and not self.is_undecided

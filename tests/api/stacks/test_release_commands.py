@@ -18,7 +18,7 @@ from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.rollback import roll_back_stack
 from pyswarm.client.errors import ApiError
 from tests.support.commands.docker_cli import Result
-from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.commands.pyswarm_cli import COMMAND, PyswarmCli
 from tests.support.memory.memory_cluster import START, MemoryCluster
 from tests.support.memory.volume_agents import run_database
 from tests.support.waiting import eventually
@@ -105,6 +105,20 @@ async def test_failed_migration_is_shown_with_its_output_and_changes_no_other_se
     assert failed.stderr.endswith("Release 2 was reverted: release 1 serves\n")
     assert "WARNING: stack shop: release 2 was reverted: shop_migrate: task" in (await shop.pyswarm("explain")).stdout
     assert "~ service shop_migrate: must run" in (await shop.pyswarm.run("stack", "plan", *shop.command[2:])).stdout
+
+
+async def test_log_of_a_crash_loop_has_the_output_once(shop: Shop):
+    shop.write(2, migrates=True)
+    command = (*COMMAND, "-H", shop.pyswarm.host, *shop.command)
+    process = await asyncio.create_subprocess_exec(*command, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+    await shop.end_migration("task: non-zero exit (1)")
+    await shop.end_migration("task: non-zero exit (1)")
+    progress = b""
+    while b"warning: " not in progress:
+        progress += await process.stdout.readuntil(b"\n")
+    await shop.end_migration("task: non-zero exit (1)")
+    rest, errors = await process.communicate()
+    assert (b"column exists" in progress + rest, errors.count(b"| column exists")) == (False, 1)
 
 
 async def test_backup_before_a_migration_is_planned_shown_and_offered_after_a_failure(shop: Shop):

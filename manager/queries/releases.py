@@ -100,6 +100,17 @@ def member_of(release: Release, service: Service) -> ReleasedService | None:
     return next((member for member in release.services if member.name == service.spec.name), None)
 
 
+def repeats_plan(view: View, release: Release, member: ReleasedService) -> bool:
+    """Return whether the service's last successful update had the same method, for the same reason."""
+    if member.plan is None or not member.plan.method:
+        return False
+    succeeded = (item for item in releases_of(view, release.stack) if item.state == State.SUCCEEDED)
+    earlier = (other for item in succeeded if item.number < release.number for other in item.services)
+    plans = (other.plan for other in earlier if other.name == member.name and other.plan and other.plan.method)
+    last = next(plans, None)
+    return last is not None and (last.method, last.why) == (member.plan.method, member.plan.why)
+
+
 def pending_backups(release: Release) -> list[str]:
     """Return the names of the volumes for whose backups a running release waits."""
     if release.state != State.RUNNING:

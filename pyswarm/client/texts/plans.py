@@ -21,13 +21,15 @@ def plan_lines(release: api.Release | None) -> Iterator[str]:
     """Yield a line for each service whose tasks start again, like `shop_agent: batches, because it is global`."""
     if release is None:
         return
+    advised = {item["Name"] for item in release["Services"] if item.get("RepeatsPlan")}
     for name, plan in plans_of(release).items():
         if "Method" in plan:
             line = f"{name}: {plan['Method']}, because {reason_for(plan)}"
             awaited = waits_of(release, plan)
             if awaited:
                 line += f"; waits for {awaited}"
-            yield f"{line}; {BOTH_RUN}" if plan["Method"] in (Method.SWITCH, Method.BATCHES) else line
+            needs_advice = plan["Method"] in (Method.SWITCH, Method.BATCHES) and name not in advised
+            yield f"{line}; {BOTH_RUN}" if needs_advice else line
         elif "Refilled" in plan:
             yield f"{name}: {reason_for(plan)}"
 

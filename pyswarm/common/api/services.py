@@ -229,6 +229,8 @@ class ReleaseProgress(TypedDict, total=False):
     Switched: bool
     Pools: str
     SecondWatch: bool
+    RepeatsPlan: bool
+    """In the response that stores a release: whether the service's last successful update had the same plan."""
     Findings: list[Finding]
 
 

@@ -11,7 +11,7 @@ from pyswarm.client.texts.plans import BOTH_RUN, plan_lines
 from tests.api.stacks.test_side_effects import outages, stack
 from tests.support.commands.docker_cli import Result
 from tests.support.commands.pyswarm_cli import PyswarmCli
-from tests.support.memory.memory_cluster import MemoryCluster
+from tests.support.memory.memory_cluster import HOUR, MemoryCluster
 
 __all__ = ["stack"]
 pytestmark = pytest.mark.usefixtures("cluster")
@@ -27,6 +27,7 @@ LINES = [
     "shop_web: switch, because it is a server that may run twice (pyswarm.update.switch); waits for shop_db; "
     "old and new tasks run at the same time: if they must not, as with a scheduler, write `order: stop-first`",
 ]
+WITHOUT_ADVICE = [line.removesuffix(f"; {BOTH_RUN}") for line in LINES]
 
 
 def methods(result: Result) -> list[str]:
@@ -42,8 +43,22 @@ async def test_all_commands_print_the_same_plan_and_the_outage_once(stack, pyswa
     results = [await stack(command, SHOP % (2, 2)) for command in ("plan", "deploy")]
     results += [await pyswarm("stack", command, "--detach", "shop") for command in ("rollback", "restart")]
     for result in results:
-        assert methods(result) == LINES
+        assert [line.removesuffix(f"; {BOTH_RUN}") for line in methods(result)] == WITHOUT_ADVICE
         assert result.stderr.count("shop_db is down while it restarts") == 1
+
+
+async def test_advice_is_given_again_only_by_plan_and_for_another_method(stack, cluster: MemoryCluster):
+    async def is_advised(command: str, text: str) -> bool:
+        (line,) = methods(await stack(command, text))
+        cluster.clock.advance(HOUR)
+        await cluster.run(f"ends-the-watch-{cluster.clock.now()}")
+        return BOTH_RUN in line
+
+    await stack("deploy", web(1))
+    assert await is_advised("deploy", web(2))
+    assert await is_advised("plan", web(3))
+    assert not await is_advised("deploy", web(3))
+    assert await is_advised("deploy", web(4, update_config={"failure_action": "continue"}))
 
 
 async def test_plan_names_the_start_of_a_crashed_replica(stack, cluster: MemoryCluster):

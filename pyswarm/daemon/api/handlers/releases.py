@@ -21,6 +21,7 @@ from manager.queries.releases import (
     differing_services,
     first_failed_attempt,
     releases_of,
+    repeats_plan,
     restorable,
     restore_commands,
     services_of,
@@ -148,7 +149,7 @@ async def _submit(request: web.Request, read: Callable[[Fields, str, str], Relea
     if release is not None:
         if is_stored:
             log_change(request, release.name, "release", [member.name for member in changed_services(release)])
-        shown = show_release(release, {}, with_specs=is_dry_run)
+        shown = show_release(release, {} if is_dry_run else _repeated_plans(view, release), with_specs=is_dry_run)
         if is_new:
             warnings = list(dict.fromkeys(_warnings(request, release, before)))
     body: api.ReleaseResult = {
@@ -158,6 +159,10 @@ async def _submit(request: web.Request, read: Callable[[Fields, str, str], Relea
         "Warnings": warnings,
     }
     return json_response(body, status=201 if is_stored else 200)
+
+
+def _repeated_plans(view: View, release: Release) -> dict[str, api.ReleaseProgress]:
+    return {item.name: {"RepeatsPlan": True} for item in release.services if repeats_plan(view, release, item)}
 
 
 def _warnings(request: web.Request, release: Release, before: Mapping[str, Service]) -> Iterator[str]:

@@ -292,7 +292,7 @@ def _evidence_of_failure(release: api.Release) -> Iterator[str]:
     if "Evidence" in release:
         yield evidence_block(release)
         if release.get("Strict"):
-            yield "If this is intended, repeat the command with --accept-errors instead of --strict"
+            yield "If this is intended, repeat the command without --strict"
         elif not release.get("IsRestart"):
             yield "If this is intended, repeat the command with --accept-errors"
 

@@ -67,8 +67,8 @@ class RouteWatch:
         end = max(planned_end, self._repeats_until)
         return now >= end + (LONGEST_EXTENSION if self._is_doubtful else 0)
 
-    def evidence(self, route_key: str, now: int) -> Evidence:
-        return evidence_of(route_key, self._since(0), self._baseline, now)
+    def evidence(self, route_key: str, since: int, now: int) -> Evidence:
+        return evidence_of(route_key, self._since(since), self._baseline, now)
 
     def totals(self, outcome: RequestOutcome, now: int) -> Regression:
         """Return how many of all requests have the outcome."""

@@ -112,9 +112,9 @@ def _advance_running(
     withdraw_names(tx, release, verdicts)
     move_pools(tx, release, verdicts, now)
     give_room(tx, _stored(tx, release), now)
-    if tx.mark == mark and leader.watches is not None:
-        leader.watches.end_if_passed(tx, release, verdicts, now)
-    return None
+    if tx.mark > mark or leader.watches is None:
+        return None
+    return leader.watches.end_if_over(tx, release, verdicts, now)
 
 
 def _advance_revert(

@@ -41,8 +41,9 @@ class _StackWatch:
     decides_from: int = 0
     routes: dict[str, RouteWatch] = field(default_factory=dict)
     """By the routes' keys."""
+    live_at: int = 0
+    """When all services had got the new version."""
     ends_at: int = 0
-    """Set once all services have the new version."""
     done_at: int = 0
     """When the last service has passed its own watch."""
 
@@ -92,6 +93,7 @@ class Watches:
             state.follow(exposure_of(tx, release, verdicts), now)
             self._add_routes(tx, release, verdicts, state, now)
         if not state.ends_at and has_all_servers(release, verdicts):
+            state.live_at = now
             state.ends_at = now + _duration(verdicts)
         if release.options.accepts_errors or now < state.decides_from or not state.routes:
             return None
@@ -99,27 +101,31 @@ class Watches:
         broken = next(filter(None, (route.observe(excuses, now) for route in state.routes.values())), None)
         if broken is None:
             return None
-        tx.change(release, watch=_with_evidence(tx, release.watch, state, now))
+        tx.change(release, watch=_with_evidence(tx, release.watch, state, 0, now))
         return _cause(release, state.exposure, [route.totals(broken.outcome, now) for route in state.routes.values()])
 
-    def end_if_passed(self, tx: Transaction, release: Release, verdicts: Mapping[str, Verdict], now: int) -> None:
-        """End the watch when it is over. Call `judge` first."""
+    def end_if_over(
+        self, tx: Transaction, release: Release, verdicts: Mapping[str, Verdict], now: int
+    ) -> ReleaseCause | None:
+        """End the watch when it is over. Return a cause if a strict release has failed. Call `judge` first."""
         assert release.watch is not None
         state = self._stacks[release.stack]
         awaited = (member for member in changed_services(release) if not member.is_removed_last)
         if any(verdicts[member.name].progress is not Progress.DONE for member in awaited):
-            return
+            return None
         state.done_at = state.done_at or now
         planned_end = max(state.ends_at, state.done_at)
         must_decide = now >= planned_end and release.options.timeout and is_past_timeout(release, now + _TIME_TO_END)
         if must_decide or all(route.has_passed(planned_end, now) for route in state.routes.values()):
-            watch = _with_evidence(tx, release.watch, state, now)
+            # In batches, the old tasks' responses would hide a page that the new version has lost.
+            watch = _with_evidence(tx, release.watch, state, state.live_at, now)
             if release.options.is_strict and (paths := broken_paths(watch.evidence)):
                 tx.change(release, watch=watch)
                 return ReleaseCause(Cause.ERRORS, f"the release is strict, and {describe_paths(paths)}")
             tx.change(release, watch=replace(watch, is_over=True, passed_at=now))
         elif now >= state.ends_at and not release.watch.is_prolonged and level_of(tx) >= LEVEL_0_6:
             tx.change(release, watch=replace(release.watch, is_prolonged=True))
+        return None
 
     def _add_routes(
         self, view: View, release: Release, verdicts: Mapping[str, Verdict], state: _StackWatch, now: int
@@ -172,10 +178,10 @@ def _add_stored_counts(baseline: Baseline, watch: ReleaseWatch) -> None:
         baseline.add(request)
 
 
-def _with_evidence(view: View, watch: ReleaseWatch, state: _StackWatch, now: int) -> ReleaseWatch:
+def _with_evidence(view: View, watch: ReleaseWatch, state: _StackWatch, since: int, now: int) -> ReleaseWatch:
     if not state.routes or level_of(view) < LEVEL_0_6:
         return watch
-    return replace(watch, evidence=combined([route.evidence(key, now) for key, route in state.routes.items()]))
+    return replace(watch, evidence=combined([route.evidence(key, since, now) for key, route in state.routes.items()]))
 
 
 def _cause(release: Release, exposure: Exposure, routes: Sequence[Regression]) -> ReleaseCause:

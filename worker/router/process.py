@@ -59,6 +59,7 @@ class Process:
         self._unchecked: list[str] = []
         """The ids of requests that `end_streams` has listed, but not looked at."""
         self._next_listing = 0.0
+        self._ages = streams.RequestAges()
         self._sampler = Sampler()
         self.avoidance = Avoidance()
 
@@ -97,6 +98,7 @@ class Process:
         """Update `pid` and `is_stopping`, and return the number of client connections."""
         info = dict(re.findall(r"^(\w+): (.*)$", await self.ask("show info"), re.M))
         self.pid, self.is_stopping = info.get("Pid", ""), info.get("Stopping") == "1"
+        self._ages.note(int(info.get("CumReq", "")), time.monotonic())
         return int(info.get("CurrConns", ""))
 
     def started_with(self, layout: Layout) -> None:
@@ -191,7 +193,7 @@ class Process:
         del self._unchecked[:_REQUESTS_AT_ONCE]
         for request_id in batch:
             # HAProxy reuses the id of a finished request, so each is checked just before its end.
-            key = streams.server_of_stream(await self.ask(f"show sess {request_id}"))
+            key = streams.server_of_stream(await self.ask(f"show sess {request_id}"), self._ages)
             if key is not None and task_of(key[1]) in task_ids:
                 await self.ask(f"shutdown session {request_id}")
 

@@ -1,8 +1,10 @@
 """The real HAProxy ends the endless streams of a task that gets no more requests, and nothing else."""
 
 import asyncio
+import time
 from collections.abc import AsyncIterator
 from dataclasses import replace
+from types import SimpleNamespace
 
 import aiohttp
 import pytest
@@ -12,12 +14,18 @@ from core.model.routes import Route
 from tests.support.lab.routes import curl_command
 from tests.support.servers.haproxy import Backend, HAProxy, RouterNode, certificate, haproxy, node, service
 from tests.support.waiting import eventually
+from worker.router import process, streams
 
 __all__ = ["haproxy", "node"]
 pytestmark = pytest.mark.programs("haproxy", "curl")
 LOOP = asyncio.new_event_loop
 ROUTE = Route("a.test", tls="off")
 EVENTS = "/stream?type=text/event-stream"
+
+
+@pytest.fixture(autouse=True)
+def streams_age_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(streams, "YOUNG", 0.0)
 
 
 @pytest.fixture
@@ -77,6 +85,35 @@ async def test_downloads_and_long_responses_finish(node: RouterNode, client):
     old.release.set()
     assert [await response.read() for response in finite] == [b"data: first\n\ndata: last\n\n"] * 2
     assert (await slow).status == 200
+
+
+async def test_young_event_stream_finishes_and_an_old_one_ends(node: RouterNode, client, monkeypatch):
+    old = await node.backend("old")
+    await node.apply(chat(old))
+    endless = await client.get(EVENTS)
+    await (await client.get("/")).read()  # the next stream reuses this connection
+    await node.proxy.apply(node.state)
+    monkeypatch.setattr(streams, "YOUNG", 3600.0)
+    an_hour_later = SimpleNamespace(monotonic=lambda: time.monotonic() + 3600, time_ns=time.time_ns)
+    monkeypatch.setattr(process, "time", an_hour_later)
+    job = await client.get(EVENTS)
+    socket = await client.ws_connect("/ws")
+    await node.apply(chat(await node.backend("new")))
+    await until_closed(socket)
+    await until_cut(endless)
+    assert (await node.proxy.apply(node.state)).draining == ("old",)
+    old.release.set()
+    assert await job.read() == b"data: first\n\ndata: last\n\n"
+
+
+def test_ages_of_requests_survive_the_wrap_of_their_numbers(monkeypatch):
+    monkeypatch.setattr(streams, "YOUNG", 10.0)
+    ages = streams.RequestAges()
+    ages.note(2**32 - 9, now=0)
+    assert ages.is_young(7)  # it may have begun just before the first reading
+    ages.note(2**32 - 5, now=5)
+    ages.note(3, now=15)
+    assert [ages.is_young(number) for number in (2**32 - 6, 2**32 - 5, 2)] == [False, True, True]
 
 
 async def test_batch_ends_only_the_streams_of_its_task_which_may_then_stop(node: RouterNode, client):

@@ -663,6 +663,7 @@ class Route(_message.Message):
     HEADERS_FIELD_NUMBER: _builtins.int
     COMPRESS_FIELD_NUMBER: _builtins.int
     PAGE_FIELD_NUMBER: _builtins.int
+    HOLD_FIELD_NUMBER: _builtins.int
     host: _builtins.str
     path: _builtins.str
     port: _builtins.int
@@ -676,6 +677,7 @@ class Route(_message.Message):
     strip: _builtins.bool
     compress: _builtins.bool
     page: _builtins.str
+    hold: _builtins.int
     @_builtins.property
     def redirects(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -700,10 +702,11 @@ class Route(_message.Message):
         headers: _abc.Iterable[_builtins.str] | None = ...,
         compress: _builtins.bool = ...,
         page: _builtins.str = ...,
+        hold: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow", b"allow", "check", b"check", "compress", b"compress", "headers", b"headers", "host", b"host", "idempotent", b"idempotent", "page", b"page", "password", b"password", "path", b"path", "port", b"port", "protocol", b"protocol", "redirects", b"redirects", "sticky", b"sticky", "strip", b"strip", "tls", b"tls"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow", b"allow", "check", b"check", "compress", b"compress", "headers", b"headers", "hold", b"hold", "host", b"host", "idempotent", b"idempotent", "page", b"page", "password", b"password", "path", b"path", "port", b"port", "protocol", b"protocol", "redirects", b"redirects", "sticky", b"sticky", "strip", b"strip", "tls", b"tls"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -879,11 +882,13 @@ class RoutedService(_message.Message):
     ENDS_STREAMS_FIELD_NUMBER: _builtins.int
     AVOIDS_OUTLIERS_FIELD_NUMBER: _builtins.int
     PAGES_FIELD_NUMBER: _builtins.int
+    STOPPED_TASK_ID_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     name: _builtins.str
     canary_share: _builtins.int
     ends_streams: _builtins.bool
     avoids_outliers: _builtins.bool
+    stopped_task_id: _builtins.str
     @_builtins.property
     def routes(self) -> _containers.RepeatedCompositeFieldContainer[Global___Route]: ...
     @_builtins.property
@@ -910,10 +915,11 @@ class RoutedService(_message.Message):
         ends_streams: _builtins.bool = ...,
         avoids_outliers: _builtins.bool = ...,
         pages: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        stopped_task_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["fallback", b"fallback", "maintenance", b"maintenance"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["avoids_outliers", b"avoids_outliers", "canary_share", b"canary_share", "ends_streams", b"ends_streams", "fallback", b"fallback", "id", b"id", "maintenance", b"maintenance", "name", b"name", "pages", b"pages", "passwords", b"passwords", "routes", b"routes", "servers", b"servers"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["avoids_outliers", b"avoids_outliers", "canary_share", b"canary_share", "ends_streams", b"ends_streams", "fallback", b"fallback", "id", b"id", "maintenance", b"maintenance", "name", b"name", "pages", b"pages", "passwords", b"passwords", "routes", b"routes", "servers", b"servers", "stopped_task_id", b"stopped_task_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1059,6 +1065,7 @@ class RouteTraffic(_message.Message):
     REFUSING_FIELD_NUMBER: _builtins.int
     ABORTS_FIELD_NUMBER: _builtins.int
     BROKEN_OFF_FIELD_NUMBER: _builtins.int
+    HELD_FIELD_NUMBER: _builtins.int
     service_id: _builtins.str
     route_key: _builtins.str
     is_canary: _builtins.bool
@@ -1069,6 +1076,7 @@ class RouteTraffic(_message.Message):
     latency: _builtins.int
     aborts: _builtins.int
     broken_off: _builtins.int
+    held: _builtins.int
     @_builtins.property
     def refusing(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -1085,10 +1093,11 @@ class RouteTraffic(_message.Message):
         refusing: _abc.Iterable[_builtins.str] | None = ...,
         aborts: _builtins.int = ...,
         broken_off: _builtins.int = ...,
+        held: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["aborts", b"aborts", "broken_off", b"broken_off", "client_errors", b"client_errors", "failed_connections", b"failed_connections", "is_canary", b"is_canary", "latency", b"latency", "refusing", b"refusing", "requests", b"requests", "route_key", b"route_key", "server_errors", b"server_errors", "service_id", b"service_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["aborts", b"aborts", "broken_off", b"broken_off", "client_errors", b"client_errors", "failed_connections", b"failed_connections", "held", b"held", "is_canary", b"is_canary", "latency", b"latency", "refusing", b"refusing", "requests", b"requests", "route_key", b"route_key", "server_errors", b"server_errors", "service_id", b"service_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -7,6 +7,9 @@ from typing import Protocol
 from core.model.requests import RouteSample
 from core.model.routes import Maintenance, Route
 
+HOLD_ERROR = "hold"
+"""The id of the `RouteError` of a router that cannot hold requests. Earlier managers store it, and show nothing."""
+
 
 @dataclass(frozen=True, slots=True)
 class RouterSettings:
@@ -72,6 +75,8 @@ class RoutedService:
     """Whether a task that does clearly worse than the others gets no new clients for a while."""
     pages: Mapping[str, str] = field(default_factory=dict, repr=False)
     """Maps the routes' `page` to HTML. A route without an entry has the router's own pages."""
+    stopped_task_id: str = ""
+    """Set while requests wait for the successor of this task. Routers up to version 0.6.0 ignore it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,7 +119,7 @@ class RouterChange:
 @dataclass(frozen=True, slots=True)
 class RouteError:
     id: str = ""
-    """The id of a service or a certificate; empty if the error concerns the whole router."""
+    """The id of a service or a certificate, or HOLD_ERROR; empty if the error concerns the whole router."""
     message: str = ""
 
 
@@ -150,6 +155,8 @@ class RouteTraffic:
     """Requests whose client has left before the end of the response. `requests` has those whose response had begun."""
     broken_off: int = 0
     """Those of `server_errors` that no sample shows as such: the task has closed, and the client got no 5xx status."""
+    held: int = 0
+    """Requests that have begun to wait for a successor. The other figures include them only after their wait."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,6 +2,10 @@
 
 from dataclasses import dataclass
 
+from core.clock import SECOND
+
+DEFAULT_HOLD = 30 * SECOND
+
 
 @dataclass(frozen=True, slots=True)
 class Route:
@@ -33,6 +37,8 @@ class Route:
     compress: bool = False
     page: str = ""
     """The name of the config with the page for maintenance, and for the time without a task."""
+    hold: int = DEFAULT_HOLD
+    """How long (ns) a request may wait between a planned stop of the last task and its successor; 0 for no wait."""
 
     @property
     def key(self) -> str:

@@ -14,11 +14,13 @@ from itertools import count
 from typing import Any
 
 from core import model
+from core.clock import SECOND
 from core.errors import InvalidArgument
-from core.levels import LEVEL_0_3, LEVEL_0_4, LEVEL_0_5, LEVEL_0_6
-from core.model.routes import Route
-from core.settings.label_families import Setting, boolean, invalid, label_text, quoted
+from core.levels import LEVEL_0_3, LEVEL_0_4, LEVEL_0_5, LEVEL_0_6, LEVEL_0_7
+from core.model.routes import DEFAULT_HOLD, Route
+from core.settings.label_families import Setting, boolean, duration, invalid, label_text, quoted
 from core.settings.route_responses import parse_headers
+from core.units import format_duration
 from core.words import shortened
 
 PREFIX = "pyswarm.route."
@@ -49,6 +51,9 @@ MAX_REDIRECTS = 20
 MAX_ALLOWED = 100
 MAX_HOST = 253
 MAX_PATH = 255
+MAX_HELD = 1_000
+"""The maximum number of a route's requests that one router holds during a planned stop."""
+LONGEST_HOLD = 600 * SECOND
 
 _NAME = re.compile(r"[A-Za-z0-9_-]{1,63}")
 _HOST_LABEL = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")
@@ -89,6 +94,8 @@ def valid_routes(labels: Mapping[str, str]) -> tuple[Route, ...]:
 
 def level_for(route: Route) -> int:
     """Return the first feature level that knows all settings of the route."""
+    if route.hold != DEFAULT_HOLD:
+        return LEVEL_0_7
     if route.strip or route.headers or route.compress or route.page:
         return LEVEL_0_6
     if route.check:
@@ -157,10 +164,15 @@ def _csv_field(text: str) -> str:
 def fields_of(route: Route) -> dict[str, str]:
     """Return the fields from which `parse_route` makes `route`, without default values."""
     values = {key: getattr(route, "redirects" if key == "redirect" else key) for key in SETTINGS}
+    values["hold"] = hold_text(route.hold)
     fields = {
         key: SEPARATORS[key].join(value) if key in SEPARATORS else label_text(value) for key, value in values.items()
     }
     return {key: text for key, text in fields.items() if text and text != SETTINGS[key].default}
+
+
+def hold_text(hold: int) -> str:
+    return format_duration(hold) if hold else OFF
 
 
 def with_default_port(fields: Fields, target_ports: Collection[int]) -> Fields:
@@ -315,6 +327,12 @@ def _page(text: str) -> str:
     return text
 
 
+def _hold(text: str) -> int:
+    if text in (OFF, "false"):  # YAML 1.1 reads `off` as false
+        return 0
+    return duration(f"use a duration from 1s to 10m, or {OFF}", text, "hold", most=LONGEST_HOLD)
+
+
 def _protocol(text: str) -> str:
     if text not in (HTTP, HTTPS, H2C, "grpc"):
         raise invalid("protocol", text, f"use {HTTP} (also for WebSocket), {HTTPS}, {H2C} or grpc")
@@ -363,6 +381,7 @@ _TABLE = (
     Setting("headers", parse_headers, "headers", is_list=True),
     Setting("compress", partial(boolean, what="compress"), "", default="false"),
     Setting("page", _page, "config"),
+    Setting("hold", _hold, "duration", default=hold_text(DEFAULT_HOLD)),
 )
 SETTINGS = {row.label: row for row in _TABLE}
 """By their keys, which are the ends of their labels."""

@@ -10,7 +10,7 @@ from core.model import NodeState, Service, ServiceMode, Task, TaskState
 from core.model.router_messages import RouteServer
 from core.model.routes import Route
 from core.model.traffic import RouteStatus, RoutingStatus
-from core.settings.routes import HTTPS, OFF, ROUTER_NAME, level_for, routes_of, tls_of
+from core.settings.routes import HTTPS, OFF, ROUTER_NAME, routes_of, tls_of
 from core.settings.service import settings_of
 from core.words import pluralize
 from manager.diagnosis.nodes import unserved_router_ports
@@ -143,7 +143,7 @@ class RouteCheck:
         if nodes := self._before_0_6:
             cause = f"the router on {nodes} belongs to an earlier version of pyswarm"
             remedy = f"update pyswarm on {nodes}"
-            if level_for(route) >= LEVEL_0_6:
+            if route.strip or route.headers or route.compress or route.page:
                 message = f"{cause}, which ignores strip, headers, compress and page for {url}"
                 yield Finding(Code.ROUTER, Severity.ERROR if route.strip else Severity.WARNING, message, remedy)
             if router_of(self._view).spec.proxy_protocol_from:

@@ -67,7 +67,8 @@ FIELDS: dict[type, Fields] = {
     model.PortConfig: Fields("name protocol target_port publish_mode host_ip", "published_port"),
     model.ServiceDependency: Fields("condition required", "service"),
     Route: Fields(
-        "path port protocol sticky allow idempotent check strip headers compress", "host redirects tls password page"
+        "path port protocol sticky allow idempotent check strip headers compress hold",
+        "host redirects tls password page",
     ),
     model.NetworkSpec: Fields(
         "driver internal attachable ipv6 ipam_driver", "name labels options", "ingress ipam_options subnets"

@@ -63,6 +63,7 @@ ROUTES = st.builds(
     headers=tuples(texts("A: b", "Server:")),
     compress=st.booleans(),
     page=texts("page"),
+    hold=st.integers(-1, 2**63 - 1),
 )
 SERVERS = st.builds(
     RouteServer,
@@ -97,6 +98,7 @@ STATES = st.builds(
             FALLBACKS,
             st.none() | st.builds(Maintenance, texts("shop"), NETWORKS),
             pages=st.dictionaries(st.just("page"), texts("<p>")),
+            stopped_task_id=texts("task0"),
         )
     ),
     certificates=tuples(st.builds(RouteCertificate, texts("id"), tuples(HOSTS), PEMS.map(str.encode))),
@@ -110,7 +112,7 @@ ENTRY = (
     rf"({HOST}):: \1:|{HOST}:no-acme 1|{HOST}:https?: {BACKEND}"
     rf"|{HOST}:normal({URL_PATH}) \2|[0-9a-f]{{32}}_(8|32)_[0-9A-F]* 1"
     rf"|{HOST}:{URL_PATH} ({BACKEND})?\|1?\|[0-9a-f]*\|({URL_PATH})?\|({URL_PATH})?\|({HOST})?\|[0-9a-f]*"
-    rf"\|({BACKEND})?\|[0-9a-f]*\|({URL_PATH})?\|({URL_PATH})?\|1?\|(:[0-9a-f]+)?\|[0-9a-f]*"
+    rf"\|({BACKEND})?\|[0-9a-f]*\|({URL_PATH})?\|({URL_PATH})?\|1?\|(:[0-9a-f]+)?\|[0-9a-f]*\|(\d+/[\w-]+)?"
     r"|:[0-9a-f]{32}:[\w-]+: ([A-Za-z0-9+/=]+|-)"
 )
 

@@ -135,4 +135,5 @@ def _added(earlier: RouteTraffic, later: RouteTraffic) -> RouteTraffic:
         latency=(earlier.latency * earlier.requests + later.latency * later.requests) // max(1, requests),
         aborts=earlier.aborts + later.aborts,
         broken_off=earlier.broken_off + later.broken_off,
+        held=earlier.held + later.held,
     )

@@ -12,6 +12,7 @@ twice, through a Unix socket: only for the first request of a connection does HA
 
 During a release, a route has a second backend with the version that lacks the clients, as a fallback for assets.
 `streams.py` finds the WebSockets and event streams that such tasks, and those that must stop, still have.
+`holding.py` lets requests wait while a route's last task is replaced.
 
 `sampling.py` reads single requests for the leader's verdicts. `outliers.py` compares the tasks of a route, and needs no
 leader. `avoidance.py` applies its result, and that of the node's probes.

@@ -9,13 +9,14 @@ from collections.abc import Iterable, Iterator, Mapping
 from core.model.router_messages import RouterSettings
 from core.settings.proxy_protocol import DRAINED
 from core.settings.routes import CHALLENGE_PATH, H2C, HEALTH_PATH, HTTPS, LOCAL_HEALTH_PATH
-from worker.router import sampling, streams
+from worker.router import holding, sampling, streams
 from worker.router.layout import PEERS, Layout, Server, networks_of
 
 CONFIG_FOLDER, SOCKET_FOLDER = "config", "sockets"
 CONFIG = f"{CONFIG_FOLDER}/haproxy.cfg"
 MAP = f"{CONFIG_FOLDER}/routes.map"
 CERTIFICATE_LIST = f"{CONFIG_FOLDER}/certificates.list"
+HOLD_SCRIPT = f"{CONFIG_FOLDER}/hold.lua"
 MASTER_SOCKET = f"{SOCKET_FOLDER}/master"
 WORKER_SOCKET = f"{SOCKET_FOLDER}/worker"
 COMMAND = ("haproxy", "-W", "-db", "-S", f"unix@{MASTER_SOCKET},mode,600", "-f", CONFIG)
@@ -262,13 +263,14 @@ _HEALTH = f"""\
   http-request return status 200 {_HEALTH_RESPONSE} "OK\\n" if is_health is_plain
 """
 
+_FIND_ROUTE = f"  http-request set-var(req.route) var(req.site),concat(,req.path,/),map_beg({MAP})\n"
+
 # A server may decode a path, ignore case, merge slashes, drop `;parameters` and resolve dots. So a request is refused
 # if it could mean another route there than here.
 # `txn.route` exists only for a route with a field from `fallback` on, so that the others can skip the rules for these.
 _NORMAL_PATH = r"""regsub('";[^/]*"',,g),url_dec,regsub('"[;?#][^/]*"',,g),concat(/),regsub('"[/\\x5c]+"',/,g),lower"""
-_ROUTING = rf"""  http-request set-var(req.route) var(req.site),concat(,req.path,/),map_beg({MAP})
-  http-request deny deny_status 404 unless {{ var(req.route) -m found }}
-  http-request set-var(txn.route) var(req.route) unless {{ var(req.route) -m end ||||||| }}
+_ROUTING = rf"""  http-request deny deny_status 404 unless {{ var(req.route) -m found }}
+  http-request set-var(txn.route) var(req.route) unless {{ var(req.route) -m end |||||||| }}
   acl ambiguous var(req.path) -m reg -i '%00|;[^/]*(%2f|%5c|\x5c)'
   acl ambiguous var(req.normal) -m sub /../ /./
   acl ambiguous var(req.site),concat(normal,req.normal),map_beg({MAP}),strcmp(req.expected),bool -m bool
@@ -390,7 +392,7 @@ def capacity_for(layout: Layout) -> int:
 
 
 def files_of(layout: Layout) -> dict[str, str]:
-    """Return the configuration, the map and the pages by their paths."""
+    """Return the configuration, the map, the script and the pages by their paths."""
     backends = [
         [f"backend route{number}", "  use-server %[var(txn.server)] if { var(txn.server) -m found }"]
         for number in range(capacity_for(layout))
@@ -406,6 +408,7 @@ def files_of(layout: Layout) -> dict[str, str]:
     parts = (
         _PROCESS,
         _ROOM_FOR_HEADERS if layout.header_names else "",
+        holding.global_settings(HOLD_SCRIPT),
         _relayed(balancers) if balancers else "",
         f"defaults\n{defaults}",
         *_passing_backends(),
@@ -421,6 +424,8 @@ def files_of(layout: Layout) -> dict[str, str]:
         _HEALTH,
         _lines(_challenge_rules(layout.settings)),
         _lines(_gateway_rules(layout.settings)),
+        _FIND_ROUTE,
+        holding.rules(),
         _ROUTING,
         _lines(_redirect_rules(layout.settings)),
         _MAINTENANCE,
@@ -441,7 +446,7 @@ def files_of(layout: Layout) -> dict[str, str]:
         *map(_lines, backends),
     )
     pages = {f"{CONFIG_FOLDER}/{name}.html": text for name, text in layout.pages.items()}
-    return pages | {CONFIG: "".join(parts), MAP: _lines(map_lines(layout.entries))}
+    return pages | {CONFIG: "".join(parts), MAP: _lines(map_lines(layout.entries)), HOLD_SCRIPT: holding.script(MAP)}
 
 
 def _lines(lines: Iterable[str]) -> str:

@@ -72,11 +72,12 @@ def rows_of(tables: str) -> dict[tuple[int, str], Row]:
     return rows
 
 
-def increase(key: TrafficKey, old: Row, new: Row) -> RouteTraffic:
+def increase(key: TrafficKey, old: Row, new: Row, misses_failures: bool) -> RouteTraffic:
     """Return the traffic between two readings of a row.
 
-    HAProxy often counts a response error or an abort twice if no response has begun, and otherwise once. Version 2.6
-    counts nothing if it passes a task's closed connection on to the client, so such a request is only unanswered.
+    HAProxy often counts a response error or an abort twice if no response has begun, and otherwise once. Before
+    version 3.0, it `misses_failures`: it counts nothing if it passes a task's closed connection on to the client, so
+    such a request is only unanswered. Later versions omit only a client that has left before the task had its request.
     """
     more = Counts(*(max(0, b - a) for a, b in zip(old.counts, new.counts, strict=True)))
     counted = more.response_errors + more.aborts
@@ -84,7 +85,7 @@ def increase(key: TrafficKey, old: Row, new: Row) -> RouteTraffic:
     failed = round(unanswered * more.response_errors / max(counted, 1))
     aborted = unanswered - failed
     # Each request that was in flight at the old reading may have lowered `unanswered` there, or was counted before it.
-    dropped = max(0, more.unanswered - counted - old.in_flight)
+    dropped = max(0, more.unanswered - counted - old.in_flight) if misses_failures else 0
     server_errors = more.server_errors + dropped + max(failed, more.response_errors - failed)
     return RouteTraffic(
         *key,
@@ -108,7 +109,7 @@ def report(
         key: [] for key in (*refusing, *reported) if refusing.get(key) != reported.get(key)
     }
     for part in increases:
-        if part.requests or part.failed_connections or part.aborts:
+        if part.requests or part.failed_connections or part.aborts or part.held:
             parts.setdefault((part.service_id, part.route_key, part.is_canary), []).append(part)
     for key, found in parts.items():
         yield replace(_sum(key, found), refusing=refusing.get(key, ()))
@@ -146,4 +147,5 @@ def _sum(key: TrafficKey, parts: Sequence[RouteTraffic]) -> RouteTraffic:
         latency=sum(part.latency * part.requests for part in parts) // max(requests, 1),
         aborts=sum(part.aborts for part in parts),
         broken_off=sum(part.broken_off for part in parts),
+        held=sum(part.held for part in parts),
     )

@@ -85,6 +85,7 @@ class Instance:
             try:
                 connections = await process.read_info()
                 increases += await process.read_traffic()
+                increases += await process.read_held()
                 samples += await process.read_samples()
                 if process.is_stopping and not connections:
                     process.close()

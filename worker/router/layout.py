@@ -26,8 +26,9 @@ from functools import lru_cache
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import NamedTuple
 
+from core.clock import MILLISECOND
 from core.errors import InvalidArgument
-from core.model.router_messages import RouteError, RouterSettings, RouterState, RouteServer
+from core.model.router_messages import RoutedService, RouteError, RouterSettings, RouterState, RouteServer
 from core.model.routes import Maintenance, Route
 from core.settings.passwords import as_configured, parse_users
 from core.settings.route_responses import MAX_PAGE
@@ -105,6 +106,8 @@ class _Target(NamedTuple):
     headers: str = ""
     """A `Headers.prefix`."""
     page: str = ""
+    hold: str = ""
+    """`MILLISECONDS/STOPPED_TASK` while requests wait; see `holding.py`."""
 
 
 class _Served(NamedTuple):
@@ -115,6 +118,7 @@ class _Served(NamedTuple):
     maintenance: Maintenance | None
     fallback_strips: bool
     page: str
+    hold: str
 
 
 def layout_of(
@@ -131,6 +135,7 @@ def layout_of(
     by_host: dict[str, dict[str, tuple[RouteId, Route]]] = {}
     user_lists = {}
     compared = {}
+    holds = {}
     for service in state.services:
         for secret in sorted({route.password for route in service.routes if route.password}):
             user_lists[_user_list(secret)] = _users(service.passwords.get(secret, ""))
@@ -145,6 +150,7 @@ def layout_of(
             by_host.setdefault(route.host, {})[route.path] = (route_id, route)
             number = numbers.setdefault(route_id, len(numbers))
             backend_fields[route_id] = f"route{number}/{_protocol(route)}/{_repeatable(route, usable)}"
+            holds[route_id] = _hold(service, route)
             own = dict(_servers(route, usable, service.canary_share, distant))
             servers.update(((number, name), server) for name, server in own.items())
             # A canary that is avoided would never get enough requests for its rollback.
@@ -174,6 +180,7 @@ def layout_of(
                 maintenance[owner],
                 fallback_strips=key in fallbacks and fallbacks[key][0].strip,
                 page=digests.get(route.page, ""),
+                hold=holds[owner, key],
             )
             for (owner, key), route in paths.values()
         ]
@@ -200,7 +207,8 @@ def before_map_change(old: Layout, new: Layout) -> Layout:
     """Return the layout between `old` and `new` that HAProxy needs when it gets the new map.
 
     Backends without servers and fallbacks already have their new servers. So do those that take back the tasks of a
-    fallback that ends. The others keep their old ones. So the old version's assets are available at each moment.
+    fallback that ends. The others keep their old ones. So the old version's assets are available at each moment,
+    and a route holds its requests whenever it lacks servers during a planned stop.
     """
     ended = _fallbacks_of(old) - _fallbacks_of(new)
     returning = {task_of(name) for number, name in old.servers if number in ended}
@@ -270,6 +278,13 @@ def _repeatable(route: Route, servers: Sequence[RouteServer]) -> str:
     if any(server.is_canary for server in servers):
         return "none"
     return "all" if route.idempotent else "safe"
+
+
+def _hold(service: RoutedService, route: Route) -> str:
+    """Return `_Target.hold`. In maintenance, clients get its page at once."""
+    if route.hold <= 0 or service.maintenance or not _TASK_ID.fullmatch(service.stopped_task_id):
+        return ""
+    return f"{route.hold // MILLISECOND}/{service.stopped_task_id}"
 
 
 def _fallbacks(state: RouterState, served: Mapping[str, Route]) -> dict[str, tuple[Route, list[RouteServer]]]:
@@ -342,7 +357,7 @@ def _host_entries(host: str, routes: Sequence[_Served], settings: RouterSettings
         entries[f"{host}:no-acme"] = "1"
     has_paths = any(item.route.path != "/" for item in routes)
     is_guarded = has_paths and any(item.route.allow or item.route.password for item in routes)
-    for route, backend, fallback, maintenance, fallback_strips, page in routes:
+    for route, backend, fallback, maintenance, fallback_strips, page, hold in routes:
         headers = headers_of(route.headers)
         prefix = route.path.removesuffix("/") + "/"
         target = _Target(
@@ -359,6 +374,7 @@ def _host_entries(host: str, routes: Sequence[_Served], settings: RouterSettings
             compresses="1" if route.compress else "",
             headers=headers.prefix,
             page=page,
+            hold=hold,
         )
         entries[f"{host}:{prefix}"] = "|".join(target)
         entries.update(headers.entries)

@@ -10,7 +10,7 @@ from pathlib import Path
 from core.model.requests import RouteSample, SampledRequest
 from core.model.router_messages import RouteTraffic
 from core.words import shortened
-from worker.router import certificates, config, counters, folder, runtime_api, streams
+from worker.router import certificates, config, counters, folder, holding, runtime_api, streams
 from worker.router.avoidance import Avoidance
 from worker.router.counters import Row, TrafficKey
 from worker.router.layout import FALLBACK, PEERS, Layout, Server, before_map_change, task_of
@@ -44,6 +44,9 @@ class Process:
         self.needs_reload = True
         self.is_stopping = False
         self.is_closed = False
+        self.can_hold = True
+        """False once `read_held` has found that HAProxy lacks Lua."""
+        self._misses_failures = True
         self._user_lists: Mapping[str, Mapping[str, str]] = {}
         """Those of the worker's configuration. No command changes them."""
         self._header_names: frozenset[str] = frozenset()
@@ -98,6 +101,7 @@ class Process:
         """Update `pid` and `is_stopping`, and return the number of client connections."""
         info = dict(re.findall(r"^(\w+): (.*)$", await self.ask("show info"), re.M))
         self.pid, self.is_stopping = info.get("Pid", ""), info.get("Stopping") == "1"
+        self._misses_failures = info.get("Version", "").startswith("2.")
         self._ages.note(int(info.get("CumReq", "")), time.monotonic())
         return int(info.get("CurrConns", ""))
 
@@ -159,10 +163,18 @@ class Process:
                 old, self._rows[key] = self._rows.get(key, Row()), row
                 active.add(key[0])
                 if row.counts != old.counts and self._is_counted(key):
-                    increases.append(counters.increase(self._traffic_key(key), old, row))
+                    increases.append(counters.increase(self._traffic_key(key), old, row, self._misses_failures))
         self._activity = activity
         await self._avoid_outliers(active)
         return increases
+
+    async def read_held(self) -> list[RouteTraffic]:
+        """Return how many requests each route has begun to hold since the last call."""
+        if self.layout is None or not self.can_hold:  # the configuration may be that of an earlier version
+            return []
+        counts = holding.counts_of(await self.ask(holding.COMMAND))
+        self.can_hold = counts is not None
+        return [RouteTraffic(*self._routes[number], held=count) for number, count in (counts or {}).items()]
 
     async def read_samples(self) -> list[RouteSample]:
         """Return the sampled requests that have begun or changed since the last call. Call `read_traffic` first."""

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from core.logs import logger
 from core.model import IngressNetwork
-from core.model.router_messages import RouteError, RouterAck, RouterState, RouterTraffic
+from core.model.router_messages import HOLD_ERROR, RouteError, RouterAck, RouterState, RouterTraffic
 from worker.router import counters, folder, master
 from worker.router.counters import TrafficKey
 from worker.router.instance import Instance
@@ -202,6 +202,8 @@ class Proxy:
         instances = self._instances.values()
         errors = [RouteError("", message) for message in self._failures.values()]
         errors += (error for instance in instances for error in instance.errors)
+        if not all(process.can_hold for instance in instances for process in instance.processes):
+            errors.append(RouteError(HOLD_ERROR, "its HAProxy lacks Lua"))
         busy = self._busy_tasks().difference(_servers_of(state))
         version = self._ack.version if self._failures else state.version
         return RouterAck(version, tuple(dict.fromkeys(errors)), tuple(sorted(busy)))

@@ -2,6 +2,9 @@
 
 A sampled request gets a row in one stick table, and its response a row in another. The keys hold the data, and begin
 with the request's random id. `gpt0` has the second of a row's creation, so that only new rows are read.
+
+A request that the router has held (`holding.py`) begins at its release, and is reported only with an outcome. Its
+client may have left long before, which HAProxy 3 notices only then.
 """
 
 import re
@@ -32,8 +35,8 @@ RULES = f"""\
   acl has_row var(txn.sample) -m found
   http-request set-var(txn.rate) be_sess_rate
   http-request set-var(txn.sample) rand if {{ rand,mod(txn.rate) lt {SAMPLE_RATE} }}
-  http-request set-var-fmt(txn.row) "%[var(txn.sample)] %[date(0,ms)] %[be_name] %[pathq,crc32] %[method] \
-%[var(txn.scheme)]://%[req.fhdr(host),field(1,/)]%[pathq]" if has_row
+  http-request set-var-fmt(txn.row) "%[var(txn.sample)] %[date(0,ms)] %[be_name]%[var(req.hold)] %[pathq,crc32] \
+%[method] %[var(txn.scheme)]://%[req.fhdr(host),field(1,/)]%[pathq]" if has_row
   http-request track-sc1 var(txn.row),{_NO_QUERY} table sampled-requests if has_row
   http-request sc-set-gpt0(1) date if is_sampled
   http-response set-var-fmt(txn.row) "%[var(txn.sample)] %[date(0,ms)] %[srv_name] %[status] \
@@ -45,8 +48,8 @@ g%[res.hdr_val(grpc-status)] l%[res.fhdr(location)]" if is_sampled
 
 # `show table` writes a backslash before each space of a key.
 _REQUEST = re.compile(
-    r"key=(?P<id>\d+)\\ (?P<time>\d+)\\ route(?P<backend>\d+)\\ (?P<url>\d+)\\ (?P<method>[^\s\\]+)\\ "
-    r"(?P<location>https?://[^\s/]*(?P<path>[^\s?]*)\??) use=.* gpc0=(?P<errors>\d+)"
+    r"key=(?P<id>\d+)\\ (?P<time>\d+)\\ route(?P<backend>\d+)(?P<hold>[a-z]*)\\ (?P<url>\d+)\\ "
+    r"(?P<method>[^\s\\]+)\\ (?P<location>https?://[^\s/]*(?P<path>[^\s?]*)\??) use=.* gpc0=(?P<errors>\d+)"
 )
 _RESPONSE = re.compile(
     r"key=(?P<id>\d+)\\ (?P<time>\d+)\\ (?P<server>[^\s\\]+)\\ (?P<status>\d+)\\ g(?P<grpc>\d*)\S*\\ l(?P<location>\S*)"
@@ -64,6 +67,7 @@ class Sampled:
     backend: int
     method: str
     location: str
+    was_held: bool
     server: str = ""
 
 
@@ -88,6 +92,7 @@ class Sampler:
         rows = list(_REQUEST.finditer(output))
         changed = {item.request.id: item for item in map(_request_of, _fair_share(self._new_rows(rows)))}
         self._known.update(changed)
+        changed = {key: item for key, item in changed.items() if not item.was_held}
         for item in self._with_outcomes(rows, output):
             changed[item.request.id] = self._known[item.request.id] = item
         self._read_at = asked_at
@@ -132,7 +137,7 @@ def _fair_share(rows: list[re.Match[str]]) -> list[re.Match[str]]:
 def _request_of(row: re.Match[str]) -> Sampled:
     path = path_pattern(row["method"], row["path"])
     request = SampledRequest(int(row["id"]), int(row["time"]) * MILLISECOND, path, url=int(row["url"]))
-    return Sampled(request, int(row["backend"]), row["method"], row["location"])
+    return Sampled(request, int(row["backend"]), row["method"], row["location"], bool(row["hold"]))
 
 
 def _with_response(item: Sampled, row: re.Match[str]) -> Sampled:

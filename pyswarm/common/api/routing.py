@@ -27,6 +27,7 @@ class Route(TypedDict):
     Headers: NotRequired[Sequence[str]]
     Compress: NotRequired[bool]
     Page: NotRequired[str]
+    Hold: NotRequired[int]
     ServiceID: str
     ServiceName: str
     Stack: str

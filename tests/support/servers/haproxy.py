@@ -2,6 +2,7 @@
 
 import asyncio
 import datetime
+import hashlib
 import json
 import os
 import signal
@@ -64,9 +65,13 @@ class Backend:
     holding: asyncio.Event = field(default_factory=asyncio.Event)
     release: asyncio.Event = field(default_factory=asyncio.Event)
     connections: set[object] = field(default_factory=set)
+    received: list[tuple[str, str]] = field(default_factory=list)
+    """The path of each request, and the digest of its body if the query has `read`."""
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         self.connections.add(request.transport)
+        digest = hashlib.sha256(await request.content.read()).hexdigest() if "read" in request.query else ""
+        self.received.append((request.path, digest))
         if request.path == "/ws":
             socket = web.WebSocketResponse()
             await socket.prepare(request)

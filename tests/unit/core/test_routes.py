@@ -4,13 +4,16 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from core.clock import SECOND
 from core.errors import InvalidArgument
+from core.levels import LEVEL_0_3, LEVEL_0_7
 from core.model import TaskSpec
 from core.model.routes import Route
 from core.settings.routes import (
     ROUTER_RUNTIME,
     SETTINGS,
     is_router,
+    level_for,
     parse_route,
     route_labels,
     routes_of,
@@ -37,6 +40,9 @@ BASICS = {"host": "a.test", "port": "80"}
         ("path", "/.well-known", "path", "/.well-known"),
         ("protocol", "grpc", "protocol", "h2c"),
         ("tls", "secret:chain+key", "secrets", ("chain", "key")),
+        ("hold", "1m30s", "hold", 90 * SECOND),
+        ("hold", "off", "hold", 0),
+        ("hold", "false", "hold", 0),
         ("sticky", "True", "sticky", True),
         ("redirect", "www, B.test,www.a.test", "redirects", ("www.a.test", "b.test")),
         ("allow", "10.0.0.1, 2001:DB8::/32", "allow", ("10.0.0.1/32", "2001:db8::/32")),
@@ -61,6 +67,7 @@ def test_values_get_their_normal_form(key: str, text: str, field: str, value: ob
         ("port", ["", "0", "65536", "-1", "²", "80.0"], "from 1 to 65535"),
         ("tls", ["", "on", "secret:", "secret:a b", "secret:a+b+c"], "use auto, internal, off or secret:NAME"),
         ("protocol", ["tls"], "invalid protocol"),
+        ("hold", ["", "30", "0s", "-1s", "11m", "true"], "use a duration from 1s to 10m, or off"),
         ("sticky", ["", "2"], "true or false"),
         ("redirect", ["a.test"], "cannot redirect to itself"),
         ("redirect", ["*.a.test"], "list its names"),
@@ -158,3 +165,9 @@ def test_users_cannot_imitate_the_router() -> None:
     assert not is_router(TaskSpec())
     with pytest.raises(InvalidArgument, match="runtime"):
         validate_task_spec(spec)
+
+
+@pytest.mark.parametrize(("text", "label", "level"), [("30s", None, LEVEL_0_3), ("off", "off", LEVEL_0_7)])
+def test_only_another_hold_than_the_default_gets_a_label(text: str, label: str | None, level: int) -> None:
+    route = parse_route(BASICS | {"hold": text})
+    assert (route_labels([route]).get("pyswarm.route.1.hold"), level_for(route)) == (label, level)

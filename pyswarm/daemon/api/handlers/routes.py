@@ -91,6 +91,7 @@ def _show(view: View, service: Service, route: Route, findings: list[Finding], s
         "Stack": service.spec.labels.get(STACK, ""),
         **omit_zero(Certificate=served, Password=route.password, Check=route.check),
         **omit_zero(Strip=route.strip, Headers=list(route.headers), Compress=route.compress, Page=route.page),
+        "Hold": route.hold,
         "Answers": answers(findings),
         **show_findings(findings),
         "Servers": servers,

@@ -11,5 +11,5 @@ after a loss.
 `router_state.py` keeps routes, servers and certificates up to date from the store's events. Only nodes with a router
 task get its changes, after the networks with the servers' addresses. A router starts once all nodes accept its packets,
 and a server stops once all routers have acknowledged its removal and report no request in flight (`feed.py`). The
-server's agent limits this wait.
+server's agent limits this wait. `holds.py` decides when the routers hold requests for the server's successor.
 """

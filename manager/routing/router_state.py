@@ -17,6 +17,7 @@ from manager.queries.sidecars import main_task_of
 from manager.routing.certificates.choice import certificate_for, name_for
 from manager.routing.claims import RouteClaims
 from manager.routing.fallbacks import as_message, fallback_servers
+from manager.routing.holds import stopped_task
 from manager.routing.maintenance import maintenance_of
 from manager.routing.pages import valid_pages
 from manager.routing.passwords import valid_passwords
@@ -56,6 +57,8 @@ class RouterTable:
         """The keys are the ids of the services that serve routes or are their fallback."""
         self._fallbacks: dict[str, ServiceServers] = {}
         """Has some of the keys of `_routed`."""
+        self._stopped: dict[str, Task] = {}
+        """For each service whose requests are held: the task for whose successor they wait."""
         self._services: Log[RoutedService] = Log()
         self._names: dict[str, str] = {}
         """Maps hosts to the names of their Certificate objects."""
@@ -201,8 +204,9 @@ class RouterTable:
                 continue
             tables = self._tables(service_id)
             changed = [table for table in tables if table.update(view, service, task_id)]
-            if changed:
+            if changed or (tables and not self._routed[service_id].servers):  # then any task can change the hold
                 outdated.services.add(service_id)
+            if changed:
                 is_used = any(task_id in table.servers for table in tables)
                 (withdrawn.discard if is_used else withdrawn.add)(task_id)
         return sorted(withdrawn)
@@ -224,21 +228,24 @@ class RouterTable:
 
     def _update_service(self, view: View, service_id: str, version: int) -> None:
         routed, service = None, view.service(service_id)
+        earlier = self._stopped.pop(service_id, None)
         if service is not None and (found := self._routed.get(service_id)):
-            servers = tuple(found.servers[task_id] for task_id in sorted(found.servers))
-            routes, passwords = (
-                tuple(map(closed_for_earlier_routers, found.routes_for_servers())),
-                valid_passwords(view, found.routes),
-            )
-            fallback = as_message(self._fallbacks.get(service_id))
-            name = service.spec.name
-            share = share_of(service)
-            maintenance = maintenance_of(view, service)
-            ends_streams = settings_of(service.spec).updates.end_streams
-            avoids = settings_of(service.spec).avoids_outliers
-            pages = valid_pages(view, found.routes)
+            stopped = None if found.servers else stopped_task(view, service, earlier)
+            if stopped is not None:
+                self._stopped[service_id] = stopped
             routed = RoutedService(
-                service_id, name, routes, servers, share, passwords, fallback, maintenance, ends_streams, avoids, pages
+                id=service_id,
+                name=service.spec.name,
+                routes=tuple(map(closed_for_earlier_routers, found.routes_for_servers())),
+                servers=tuple(found.servers[task_id] for task_id in sorted(found.servers)),
+                canary_share=share_of(service),
+                passwords=valid_passwords(view, found.routes),
+                fallback=as_message(self._fallbacks.get(service_id)),
+                maintenance=maintenance_of(view, service),
+                ends_streams=settings_of(service.spec).updates.end_streams,
+                avoids_outliers=settings_of(service.spec).avoids_outliers,
+                pages=valid_pages(view, found.routes),
+                stopped_task_id="" if stopped is None else stopped.id,
             )
         if routed != self._services.get(service_id):
             self._services.put(service_id, routed, version)

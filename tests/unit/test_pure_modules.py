@@ -37,7 +37,7 @@ PURE_MODULES = {
     "manager/queries": "bindings constraints encryption finding ingress_network last_servers lookup mounts nodes paths"
     " cluster_time pressure waits worse_paths"
     " releases clients data handover team_fields team_references team_refusal team_rules teams",
-    "manager/routing": "claims fallbacks feed image ports router_commands"
+    "manager/routing": "claims fallbacks feed holds image ports router_commands"
     " router_keeper router_state servers settings traffic",
     "manager/routing/certificates": "findings",
     "manager/routing/certificates/acme": "addresses failure validation",
@@ -100,7 +100,7 @@ PURE_MODULES = {
     "worker/network/peers": "data_path frames link steering tracker",
     "worker/network/dns": "container_settings rules zones",
     "worker/network/tunnel": "plan",
-    "worker/router": "certificates config container counters layout streams",
+    "worker/router": "certificates config container counters holding layout streams",
     "worker/session": "managers",
     "worker/usage": "consumers counters report sample saturation",
     "worker/volumes": "restic_output rsync_output rules snapshot_choice",

@@ -12,6 +12,7 @@ from pyswarm.client.compose.document import StackError
 from tests.support.cluster_sim.mixed import developers, faults, operators
 from tests.support.cluster_sim.mixed.addresses import Addresses
 from tests.support.cluster_sim.mixed.announcements import Announcements
+from tests.support.cluster_sim.mixed.hold_rules import HoldRules
 from tests.support.cluster_sim.mixed.memory import Memory
 from tests.support.cluster_sim.mixed.polling import fewer_polls
 from tests.support.cluster_sim.mixed.project import Project
@@ -61,6 +62,7 @@ class MixedSimulation:
         self._faults = self.FAULTS(world)
         self._serving = ServingRules(world, self._addresses, announcements, self._faults)
         self._releases = ReleaseRules(world, self._addresses, self._faults)
+        self._holds = HoldRules(world, self._faults)
         self._writers = WriterRules(world, announcements, self._faults)
         if self._has_only_stalls:
             StallRules(world, announcements, self._faults)
@@ -93,6 +95,7 @@ class MixedSimulation:
         self._releases.note(commit)
         self._serving.read(commit)
         self._writers.read(commit)
+        self._holds.read(commit)
         self._addresses.read(commit)
         self._releases.check(commit)
 

@@ -6761,9 +6761,11 @@ class Evidence(_message.Message):
     PATHS_FIELD_NUMBER: _builtins.int
     WORSE_PATHS_FIELD_NUMBER: _builtins.int
     WORST_FIELD_NUMBER: _builtins.int
+    HELD_FIELD_NUMBER: _builtins.int
     requests: _builtins.int
     paths: _builtins.int
     worse_paths: _builtins.int
+    held: _builtins.int
     @_builtins.property
     def worst(self) -> _containers.RepeatedCompositeFieldContainer[Global___Regression]: ...
     def __init__(
@@ -6773,10 +6775,11 @@ class Evidence(_message.Message):
         paths: _builtins.int = ...,
         worse_paths: _builtins.int = ...,
         worst: _abc.Iterable[Global___Regression] | None = ...,
+        held: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["paths", b"paths", "requests", b"requests", "worse_paths", b"worse_paths", "worst", b"worst"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["held", b"held", "paths", b"paths", "requests", b"requests", "worse_paths", b"worse_paths", "worst", b"worst"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

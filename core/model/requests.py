@@ -71,6 +71,8 @@ class Evidence:
     worse_paths: int = 0
     worst: tuple[Regression, ...] = ()
     """A few of the worse paths."""
+    held: int = 0
+    """The requests that have waited for a successor since the release began."""
 
 
 OUTCOME_TEXTS = {

@@ -1,7 +1,7 @@
 """Sums the traffic that the routers report to the leader."""
 
 from collections import deque
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import NamedTuple
@@ -27,6 +27,7 @@ LONGEST_LATEST = _LATEST + _BUCKET
 REPORT_DELAY = 2 * SECOND
 """The time (ns) within which routers report the end of a request."""
 _MAX_COUNT = 2**32
+_MAX_HELD_REPORTS = 1000
 _OUTLIER_TIME = 10 * SECOND
 """For how long (ns) the report of an outlier is valid."""
 
@@ -38,6 +39,11 @@ class ServiceTraffic(NamedTuple):
     """The ids of the tasks that refuse a router's connections now."""
     logs: Mapping[str, RequestLog] = MappingProxyType({})
     """By the keys of the service's routes."""
+    held: Sequence[tuple[int, int]] = ()
+    """The latest reports of requests that have waited for a successor: their times (ns) and numbers."""
+
+    def held_since(self, time: int) -> int:
+        return sum(count for reported_at, count in self.held if reported_at >= time)
 
 
 Traffic = Callable[[str], ServiceTraffic]
@@ -124,6 +130,9 @@ class TrafficTable:
                 service.totals = service.totals._replace(canary=service.totals.canary + counts)
             else:
                 service.totals = service.totals._replace(stable=service.totals.stable + counts)
+            if report.held > 0:
+                held = (*service.totals.held[1 - _MAX_HELD_REPORTS :], (now, min(report.held, _MAX_COUNT)))
+                service.totals = service.totals._replace(held=held)
             row.refusing.pop((node_id, report.is_canary), None)
             if refusing := self._live_tasks(report.service_id, report.refusing):
                 row.refusing = {key: ids for key, ids in row.refusing.items() if self._runs_router(key[0])}
@@ -188,6 +197,7 @@ class TrafficTable:
         self._logs = RouteLogs(self._store)
         for service in self._services.values():
             service.outliers = {}
+            service.totals = service.totals._replace(held=())
             for row in service.routes.values():
                 row.buckets.clear()
 

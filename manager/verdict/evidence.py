@@ -29,12 +29,12 @@ def evidence_of(route_key: str, requests: Sequence[SampledRequest], baseline: Ba
     return Evidence(len(requests), len(paths), len(worse), tuple(worse.values()))
 
 
-def combined(parts: Sequence[Evidence]) -> Evidence:
-    """Return the evidence of several routes, with only the worst paths."""
+def combined(parts: Sequence[Evidence], held: int = 0) -> Evidence:
+    """Return the evidence of several routes, with only the worst paths. The routers have held `held` requests."""
     worse = [regression for part in parts for regression in part.worst]
     worse.sort(key=lambda item: (not item.requests_before, _BY_SEVERITY.index(item.outcome), -item.failed))
     requests = sum(part.requests for part in parts)
-    return Evidence(requests, sum(part.paths for part in parts), len(worse), tuple(worse[:_MAX_NAMED]))
+    return Evidence(requests, sum(part.paths for part in parts), len(worse), tuple(worse[:_MAX_NAMED]), held)
 
 
 def _regressions(

@@ -38,12 +38,14 @@ def evidence_lines(release: api.Release) -> list[str]:
     evidence = release.get("Evidence")
     if evidence is None:
         return []
+    held = evidence.get("Held", 0)
+    waited = f"; {held} {pluralize(held, 'request')} waited during the restart" if held else ""
     if not evidence["Requests"]:
-        return ["no request has tested this release"]
+        return [f"no request has tested this release{waited}"]
     seen = f"{evidence['Requests']} {pluralize(evidence['Requests'], 'request')}"
     if evidence["Paths"]:
         seen += f" on {evidence['Paths']} {pluralize(evidence['Paths'], 'path')}"
-    return [f"{seen}, {evidence['WorsePaths'] or 'none'} worse", *map(_line_of, evidence["Worst"])]
+    return [f"{seen}, {evidence['WorsePaths'] or 'none'} worse{waited}", *map(_line_of, evidence["Worst"])]
 
 
 def evidence_text(release: api.Release) -> str:

@@ -294,6 +294,7 @@ class Evidence(TypedDict):
     Paths: int
     WorsePaths: int
     Worst: list[WorsePath]
+    Held: NotRequired[int]
 
 
 FirstFailure = TypedDict("FirstFailure", {"Number": int, "RestoreCommands": list[str]})

@@ -44,6 +44,12 @@ def test_release_has_the_button_that_applies(found: Cluster, buttons: list[str])
     assert [button["text"] for button in actions["buttons"]] == buttons
 
 
+def test_evidence_counts_the_requests_that_have_waited():
+    kept = release(1, "succeeded", Evidence={"Requests": 20, "Paths": 2, "WorsePaths": 0, "Worst": [], "Held": 7})
+    summary = "20 requests on 2 paths, none worse; 7 requests waited during the restart"
+    assert list(rows(view(shop(kept), "/stack/shop/releases/1"), "Evidence")) == [summary]
+
+
 def test_old_reverted_release_shows_its_cause_and_evidence_without_its_settings():
     counts = {"Failed": 9, "Requests": 9, "FailedBefore": 0, "RequestsBefore": 5}
     worst = {"Route": "shop.test/", "Path": "/cart", "Outcome": "server_error", **counts}

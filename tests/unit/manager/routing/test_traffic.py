@@ -127,3 +127,11 @@ async def test_sums_stand_in_for_what_no_sample_shows(world: World, sent_at, suc
 async def test_outlier_is_named_while_a_router_repeats_it(world: World) -> None:
     world.table.add("a", RouterTraffic(outliers=("t1", "unknown")), 0)
     assert (world.status(5).outliers, world.status(15).outliers) == (("t1",), ())
+
+
+async def test_held_requests_are_counted_from_a_time_on(world: World) -> None:
+    world.report("a", 0, held=5)
+    world.report("a", 10, held=3)
+    world.report("b", 11, held=4)
+    totals = world.table.totals("web")
+    assert (totals.held_since(0), totals.held_since(10 * SECOND)) == (12, 7)

@@ -6,12 +6,13 @@ from itertools import groupby
 import pytest
 
 from core.clock import SECOND
-from core.model import Availability, Service, ServiceSpec, Task, TaskState, UpdateConfig
+from core.model import Availability, MainTask, Service, ServiceSpec, Task, TaskState, UpdateConfig
 from core.model.router_messages import HOLD_ERROR, RouteError
 from core.model.routes import Route
 from core.settings import updates
 from core.settings.releases import State
 from core.settings.routes import ROUTER_NAME
+from core.settings.sidecars import NETWORK
 from core.settings.stops import StopReason
 from manager.routing.holds import PlannedHold, planned_hold
 from tests.support.memory.router_world import SHOP, routed_service, router_task, routing_node, server_task
@@ -128,6 +129,14 @@ def test_successor_that_has_become_unhealthy_holds_nothing() -> None:
     running = server_task(WEB, 2)
     unhealthy = replace(running, status=replace(running.status, err="unhealthy"))
     assert awaited(World(WEB, stopped(StopReason.UPDATE), unhealthy)) == ""
+
+
+@pytest.mark.parametrize(("state", "expected"), [(TaskState.STARTING, "t1"), (TaskState.FAILED, "")])
+def test_requests_wait_for_the_first_start_of_a_sidecar(state: TaskState, expected: str) -> None:
+    proxy = routed_service(name="proxy")
+    sidecar = replace(server_task(proxy, 3, state=state), main=MainTask("t2", shares=(NETWORK,)))
+    world = World(WEB, proxy, stopped(StopReason.UPDATE), server_task(WEB, 2), sidecar)
+    assert (world.servers(), awaited(world)) == ((), expected)
 
 
 def test_plan_has_the_shortest_hold_or_the_reason_for_none() -> None:

@@ -1116,6 +1116,7 @@ class SampledRequest(_message.Message):
     SOURCE_FIELD_NUMBER: _builtins.int
     TARGET_FIELD_NUMBER: _builtins.int
     IS_CANARY_FIELD_NUMBER: _builtins.int
+    IS_UNAVAILABLE_FIELD_NUMBER: _builtins.int
     id: _builtins.int
     started_at: _builtins.int
     path: _builtins.str
@@ -1125,6 +1126,7 @@ class SampledRequest(_message.Message):
     source: _builtins.int
     target: _builtins.int
     is_canary: _builtins.bool
+    is_unavailable: _builtins.bool
     def __init__(
         self,
         *,
@@ -1137,10 +1139,11 @@ class SampledRequest(_message.Message):
         source: _builtins.int = ...,
         target: _builtins.int = ...,
         is_canary: _builtins.bool = ...,
+        is_unavailable: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "is_canary", b"is_canary", "outcome", b"outcome", "path", b"path", "source", b"source", "started_at", b"started_at", "target", b"target", "url", b"url", "waited", b"waited"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "is_canary", b"is_canary", "is_unavailable", b"is_unavailable", "outcome", b"outcome", "path", b"path", "source", b"source", "started_at", b"started_at", "target", b"target", "url", b"url", "waited", b"waited"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

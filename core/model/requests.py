@@ -39,6 +39,8 @@ class SampledRequest:
     """For a GET with a response, checksums of its own location and of that to which it is redirected."""
     is_canary: bool = False
     """Known only with a task's response."""
+    is_unavailable: bool = False
+    """Whether the task's status was 503. Routers up to version 0.6.0 do not say."""
 
 
 @dataclass(frozen=True, slots=True)

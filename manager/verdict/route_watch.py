@@ -17,6 +17,10 @@ LONGEST_EXTENSION = 120 * SECOND
 _FAILING_SHARE = 0.1
 """With a larger share of errors before the release, it may be a repair."""
 _EVERYWHERE = 0.9
+_CONCLUSIVE = (RequestOutcome.SUCCESS, RequestOutcome.SERVER_ERROR)
+"""A server that is still loading may well redirect or refuse a request."""
+_WARM_UP_PAUSE = 60 * SECOND
+"""The longest wait for the next response after a 503."""
 
 
 class Excuses(NamedTuple):
@@ -36,7 +40,12 @@ def fails_more(later: Baseline, earlier: Baseline) -> bool:
 
 
 class RouteWatch:
-    def __init__(self, log: RequestLog, baseline: Baseline, duration: int, follows_outage: bool, now: int) -> None:
+    """Until `warm_up_until`, a route that has given nothing but 503 is awaited instead of judged."""
+
+    def __init__(
+        self, log: RequestLog, baseline: Baseline, duration: int, follows_outage: bool, now: int, warm_up_until: int = 0
+    ) -> None:
+        self._warm_up_until = warm_up_until
         self._log = log
         self._baseline = baseline
         self._duration = duration
@@ -50,6 +59,9 @@ class RouteWatch:
 
     def observe(self, excuses: Excuses, now: int) -> Regression | None:
         """Return the failures that prove the new version to be broken, if there are any."""
+        if now < self._warm_up_until and self._warms_up(now):
+            self._repeats_until = now + self._duration
+            return None
         excuses = self._excuses = Excuses(*map(max, self._excuses, excuses))
         excused_until = max(excuses)
         judgement = self._judge_since(excused_until, now)
@@ -76,6 +88,21 @@ class RouteWatch:
         failed = count_failed(results_of(requests, outcome, now))
         before = self._baseline.all_paths
         return Regression("", "", outcome, failed, len(requests), before.count(outcome), len(before))
+
+    def count_unavailable(self) -> int:
+        """Return how many requests have got the status 503 from a task."""
+        return sum(request.is_unavailable for request in self._since(0))
+
+    def _warms_up(self, now: int) -> bool:
+        """Return whether the tasks still give only 503. Once they serve, the watch begins from there."""
+        responses = [request for request in self._since(0) if request.outcome in _CONCLUSIVE]
+        first_other = next((request for request in responses if not request.is_unavailable), None)
+        if first_other is None:
+            return bool(responses) and now < responses[-1].started_at + _WARM_UP_PAUSE
+        if first_other is not responses[0]:
+            self._begins_at = first_other.started_at
+        self._warm_up_until = 0
+        return False
 
     def _judge_since(self, time: int, now: int) -> Judgement:
         return judge(self._since(time), self._baseline, now)

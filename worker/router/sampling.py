@@ -10,6 +10,7 @@ client may have left long before, which HAProxy 3 notices only then.
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
+from http import HTTPStatus
 from itertools import chain, islice, takewhile, zip_longest
 
 from core.clock import MILLISECOND, SECOND
@@ -141,9 +142,12 @@ def _request_of(row: re.Match[str]) -> Sampled:
 
 
 def _with_response(item: Sampled, row: re.Match[str]) -> Sampled:
-    outcome = outcome_of(int(row["status"]), int(row["grpc"] or 0))
+    status = int(row["status"])
+    outcome = outcome_of(status, int(row["grpc"] or 0))
     waited = max(0, int(row["time"]) * MILLISECOND - item.request.started_at)
-    request = replace(item.request, outcome=outcome, waited=waited)
+    request = replace(
+        item.request, outcome=outcome, waited=waited, is_unavailable=status == HTTPStatus.SERVICE_UNAVAILABLE
+    )
     if len(item.location) <= _LONGEST_LOCATION:
         location = row["location"] if outcome is RequestOutcome.REDIRECT else ""
         source, target = locations_of(item.method, item.location, location)

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from sys import maxsize
 
 from core.model import (
     FailureAction,
@@ -76,10 +77,14 @@ class Verdict:
     """Which tasks the clients with open connections use after the switch; None if no node has reported any."""
 
 
-def is_past_timeout(release: Release, now: int) -> bool:
-    """Return whether the release's own timeout, if it has one, no longer suspends the usual time limits."""
+def end_of_timeout(release: Release) -> int:
+    """Return until when (ns) the release's own timeout, if it has one, suspends the usual time limits."""
     timeout = 0 if release.state == State.REVERTING else release.options.timeout
-    return timeout != NO_LIMIT and now >= release.meta.created_at + timeout
+    return maxsize if timeout == NO_LIMIT else release.meta.created_at + timeout
+
+
+def is_past_timeout(release: Release, now: int) -> bool:
+    return now >= end_of_timeout(release)
 
 
 class ServiceJudge:

@@ -1,17 +1,17 @@
 """Decides when a release has passed its watch, and fails it if it has broken a route."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
 from core.clock import SECOND
-from core.levels import LEVEL_0_6
-from core.model import Release, ReleaseCause, ReleaseWatch, Service
-from core.model.requests import OUTCOME_TEXTS, Regression, RequestOutcome
+from core.levels import LEVEL_0_6, LEVEL_0_7
+from core.model import Release, ReleaseCause, ReleaseWatch
+from core.model.requests import OUTCOME_TEXTS, RequestOutcome
 from core.settings.releases import Cause, Progress, Revert, State
 from manager.control.releases.excuses import Silences
 from manager.control.releases.exposure import Exposure, exposure_of, has_all_servers, judges_routes
 from manager.control.releases.outgoing import outgoing_tasks
-from manager.control.releases.service_progress import Verdict, is_past_timeout
+from manager.control.releases.service_progress import Verdict, end_of_timeout, is_past_timeout
 from manager.queries.releases import changed_services, is_first, services_of
 from manager.queries.worse_paths import broken_paths, describe_paths
 from manager.routing.traffic import Traffic
@@ -25,6 +25,7 @@ from manager.verdict.route_watch import RouteWatch, fails_more, is_failing
 _MAX_RESTORED = 500
 _TIME_TO_END = 15 * SECOND
 """So long (ns) before a release's timeout, a doubt no longer prolongs its watch."""
+_LONGEST_WARM_UP = 600 * SECOND
 _TIME_TO_REPAIR = 20 * SECOND
 """The time (ns) in which a release may replace a superseded one's broken tasks. A revert would be no faster."""
 
@@ -75,7 +76,9 @@ class Watches:
         """Store what the stack's routes have served before the release, unless that is done. Return the release."""
         if release.watch is None or release.watch.has_counts or not judges_routes(tx, release):
             return release
-        routes = [log.baseline(now).all_paths for log in self._logs(services_of(tx, release.stack).values()).values()]
+        services = services_of(tx, release.stack).values()
+        logs = {key: log for service in services for key, log in self._traffic(service.id).logs.items()}
+        routes = [log.baseline(now).all_paths for log in logs.values()]
         errors = round(sum(len(route) * route.share(RequestOutcome.SERVER_ERROR) for route in routes))
         watch = replace(release.watch, requests_before=sum(map(len, routes)), errors_before=errors, has_counts=True)
         self._stacks[release.stack] = _StackWatch(release.id, range(now, now), has_baselines=True)
@@ -101,8 +104,8 @@ class Watches:
         broken = next(filter(None, (route.observe(excuses, now) for route in state.routes.values())), None)
         if broken is None:
             return None
-        tx.change(release, watch=_with_evidence(tx, release.watch, state, 0, now))
-        return _cause(release, state.exposure, [route.totals(broken.outcome, now) for route in state.routes.values()])
+        tx.change(release, watch=self._with_evidence(tx, release, 0, now))
+        return _cause(release, state, broken.outcome, now)
 
     def end_if_over(
         self, tx: Transaction, release: Release, verdicts: Mapping[str, Verdict], now: int
@@ -118,7 +121,7 @@ class Watches:
         must_decide = now >= planned_end and release.options.timeout and is_past_timeout(release, now + _TIME_TO_END)
         if must_decide or all(route.has_passed(planned_end, now) for route in state.routes.values()):
             # In batches, the old tasks' responses would hide a page that the new version has lost.
-            watch = _with_evidence(tx, release.watch, state, state.live_at, now)
+            watch = self._with_evidence(tx, release, state.live_at, now)
             if release.options.is_strict and (paths := broken_paths(watch.evidence)):
                 tx.change(release, watch=watch)
                 return ReleaseCause(Cause.ERRORS, f"the release is strict, and {describe_paths(paths)}")
@@ -131,23 +134,27 @@ class Watches:
         self, view: View, release: Release, verdicts: Mapping[str, Verdict], state: _StackWatch, now: int
     ) -> None:
         """Begin the watches of the routes that have just become exposed."""
-        assert release.watch is not None
         services = services_of(view, release.stack)
         follows_outage = any(verdict.was_down for verdict in verdicts.values())
-        for key, log in self._logs(services[name] for name in sorted(state.exposure.services)).items():
-            if key in state.routes:
-                continue
-            baseline = log.baseline(now, state.proved)
-            if not state.has_baselines:
-                _add_stored_counts(baseline, release.watch)
-            if is_failing(baseline) and not has_all_servers(release, verdicts):
-                continue  # the old tasks' errors cannot be told from those of the new ones
-            if state.has_baselines and fails_more(baseline, earlier := log.baseline(now)):
-                baseline = earlier  # failures that have begun in the release, as with its migration, are no excuse
-            state.routes[key] = RouteWatch(log, baseline, _duration(verdicts), follows_outage, now)
+        for name in sorted(state.exposure.services):
+            # After a stop-first update, a revert would only begin the warm-up again.
+            was_down = verdicts[name].was_down if name in verdicts else follows_outage
+            warm_up_until = max(now + _LONGEST_WARM_UP, end_of_timeout(release)) if was_down else 0
+            for key, log in self._traffic(services[name].id).logs.items():
+                baseline = None if key in state.routes else _baseline_of(log, release, verdicts, state, now)
+                if baseline is not None:
+                    state.routes[key] = RouteWatch(
+                        log, baseline, _duration(verdicts), follows_outage, now, warm_up_until
+                    )
 
-    def _logs(self, services: Iterable[Service]) -> dict[str, RequestLog]:
-        return {key: log for service in services for key, log in self._traffic(service.id).logs.items()}
+    def _with_evidence(self, view: View, release: Release, since: int, now: int) -> ReleaseWatch:
+        assert release.watch is not None
+        routes = [route.evidence(key, since, now) for key, route in self._stacks[release.stack].routes.items()]
+        if not routes or level_of(view) < LEVEL_0_6:
+            return release.watch
+        services = services_of(view, release.stack).values()
+        held = sum(self._traffic(service.id).held_since(release.meta.created_at) for service in services)
+        return replace(release.watch, evidence=combined(routes, held if level_of(view) >= LEVEL_0_7 else 0))
 
 
 def withdraw_names(tx: Transaction, release: Release, verdicts: Mapping[str, Verdict]) -> None:
@@ -173,23 +180,29 @@ def _duration(verdicts: Mapping[str, Verdict]) -> int:
     return max((verdict.watch_time for verdict in verdicts.values()), default=0)
 
 
-def _add_stored_counts(baseline: Baseline, watch: ReleaseWatch) -> None:
-    for request in from_sums(watch.requests_before, watch.errors_before, now=0, most=_MAX_RESTORED):
-        baseline.add(request)
+def _baseline_of(
+    log: RequestLog, release: Release, verdicts: Mapping[str, Verdict], state: _StackWatch, now: int
+) -> Baseline | None:
+    """Return what proved tasks have answered; None while their errors could not be told from those of new tasks."""
+    assert release.watch is not None
+    baseline = log.baseline(now, state.proved)
+    if not state.has_baselines:
+        for request in from_sums(release.watch.requests_before, release.watch.errors_before, now=0, most=_MAX_RESTORED):
+            baseline.add(request)
+    if is_failing(baseline) and not has_all_servers(release, verdicts):
+        return None
+    earlier = log.baseline(now)
+    # Failures that have begun in the release, as with its migration, are no excuse.
+    return earlier if state.has_baselines and fails_more(baseline, earlier) else baseline
 
 
-def _with_evidence(view: View, watch: ReleaseWatch, state: _StackWatch, since: int, now: int) -> ReleaseWatch:
-    if not state.routes or level_of(view) < LEVEL_0_6:
-        return watch
-    return replace(watch, evidence=combined([route.evidence(key, since, now) for key, route in state.routes.items()]))
-
-
-def _cause(release: Release, exposure: Exposure, routes: Sequence[Regression]) -> ReleaseCause:
+def _cause(release: Release, state: _StackWatch, outcome: RequestOutcome, now: int) -> ReleaseCause:
     """Return the cause with the sums of all routes. It names no path, because it also goes to receivers."""
     assert release.watch is not None
-    outcome = routes[0].outcome
+    routes = [route.totals(outcome, now) for route in state.routes.values()]
+    failed = sum(route.failed for route in routes)
     result = "got a 5xx status" if outcome is RequestOutcome.SERVER_ERROR else OUTCOME_TEXTS[outcome]
-    counts = f"{sum(route.failed for route in routes)} of {sum(route.requests for route in routes)}"
+    counts = f"{failed} of {sum(route.requests for route in routes)}"
     message = f"{counts} requests to the stack's routes {result} with the new version"
     if requests_before := sum(route.requests_before for route in routes):
         message += f", and {sum(route.failed_before for route in routes)} of {requests_before} before"
@@ -197,6 +210,9 @@ def _cause(release: Release, exposure: Exposure, routes: Sequence[Regression]) -
     if release.watch.withdrawn:
         names = ", ".join(item.name for item in release.services if item.is_removed_last)
         advice = f"check whether it still uses {names}, which the release removes, and {advice}"
-    if exposure.is_inherited:
+    unavailable = sum(route.count_unavailable() for route in state.routes.values())
+    if outcome is RequestOutcome.SERVER_ERROR and 2 * unavailable > failed:
+        advice = f"if it gives 503 while it starts, give the route a `check` path that waits for that, or {advice}"
+    if state.exposure.is_inherited:
         advice = f"tasks of a superseded release still served, so deploy again if this one corrects them, or {advice}"
     return ReleaseCause(Cause.ERRORS, f"{message}; {advice}")

@@ -27,7 +27,7 @@ def test_requests_wait_for_an_update_and_a_restart_but_not_for_a_stopped_stack(t
         for host in cluster.hosts:
             wait_for_status(host, "https://shop.test/")
         with route_load("shop.test", [host.address for host in cluster.hosts], slowest=1.0) as load:
-            deploy(cluster, file, 2)
+            assert "waited during the restart" in deploy(cluster, file, 2)
             cluster.pyswarm("m1", "restart", "shop")
             load.wait_for_more()
         assert not load.failures

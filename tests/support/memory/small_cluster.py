@@ -90,15 +90,18 @@ class SmallCluster:
         return self.traffic[service_id]
 
     def report_requests(
-        self, service_id: str, outcomes: Sequence[RequestOutcome], path: str = "GET /", is_canary: bool = False
+        self, service_id: str, outcomes: Sequence[RequestOutcome], path: str = "GET /", **fields: bool
     ) -> None:
-        """Let the routers report requests to each route of a service, in their sums and in their sample."""
+        """Let the routers report requests to each route of a service, in their sums and in their sample.
+
+        `fields` are those of `SampledRequest`.
+        """
         traffic = self._traffic_of(service_id)
         answered = len(outcomes) - outcomes.count(RequestOutcome.NO_RESPONSE)
         counts = RouteCounts(answered, server_errors=outcomes.count(RequestOutcome.SERVER_ERROR))
-        side = "canary" if is_canary else "stable"
+        side = "canary" if fields.get("is_canary") else "stable"
         self.traffic[service_id] = traffic._replace(**{side: getattr(traffic, side) + counts})
-        request = SampledRequest(started_at=self.now, path=path, url=crc32(path.encode()), is_canary=is_canary)
+        request = SampledRequest(started_at=self.now, path=path, url=crc32(path.encode()), **fields)
         for log in traffic.logs.values():
             log.add([replace(request, id=next(_REQUEST_IDS), outcome=outcome) for outcome in outcomes], self.now)
 

@@ -62,8 +62,9 @@ async def list_statuses(request: web.Request) -> web.StreamResponse:
 
     Each has a [`Phase`](findings.md#phases), the counts `Running`, `Desired` and `Completed`, and possibly a finding
     about its tasks as `Cause`. `Done` of `Total` slots run the present spec or have completed, and `Active` ones have a
-    task that has not ended. `UpdateFailure` says why the last update was paused or rolled back. With `slots`, the first
-    `Slots` are listed with their `State` and `Error`.
+    task that has not ended. `UpdateFailure` says why the last update was paused or rolled back. `FetchedAt` is when a
+    task last got bytes of its image, in nanoseconds. With `slots`, the first `Slots` are listed with their `State` and
+    `Error`.
     """
     statuses, with_slots = await control(request).service_statuses(filters(request)), flag(request, "slots")
     return await list_response(request, statuses, lambda item: show_status(*item, with_slots))

@@ -84,6 +84,13 @@ async def test_redirect_shows_whether_it_leads_to_itself(node, haproxy, task):
     assert [request.source == request.target for request in await node.sample()] == [True] * 4 + [False] * 4
 
 
+@pytest.mark.parametrize("status", [500, 503])
+async def test_status_503_of_a_task_is_marked(node, haproxy, status):
+    await node.apply(service("web", [ROUTE], await node.backend("loading", status)))
+    await haproxy.curl("http://a.test/")
+    assert [request.is_unavailable for request in await node.sample()] == [status == 503]
+
+
 async def test_response_of_a_canary_is_marked(node, haproxy, task):
     await node.apply(service("web", [ROUTE], task, canaries=[await node.backend("new", 404)], share=50))
     for _ in range(4):

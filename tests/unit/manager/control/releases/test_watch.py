@@ -152,3 +152,44 @@ def test_change_of_strip_is_watched_although_the_tasks_stay(outcome, state):
     site.send(api(strip=True))
     serve(site, 2, {"GET /api": [outcome] * 4, "GET /api/orders": [outcome]})
     assert site.finish(2).state == state
+
+
+def load_for(site: Site, seconds: int, then: RequestOutcome = OK) -> None:
+    """Deploy a version that gives 503 for some time, and send requests until its watch has ended."""
+    site.run_until_change()
+    while site.of_route() != ["web:2"]:
+        site.run(1)
+    loaded_at = site.now + seconds * SECOND
+    while (release := release_of(site, 2)).state == State.RUNNING and not release.watch.is_over:
+        is_loading = site.now < loaded_at
+        site.report_requests(site.named("web").id, [ERROR if is_loading else then] * 2, is_unavailable=is_loading)
+        visit(site, {"GET /wp-login.php": [RequestOutcome.CLIENT_ERROR]})
+
+
+@pytest.mark.parametrize(
+    ("seconds", "then", "timeout", "state"),
+    [
+        (50, OK, 0, State.SUCCEEDED),
+        (50, ERROR, 0, State.REVERTED),
+        (700, OK, 0, State.REVERTED),
+        (700, OK, 900, State.SUCCEEDED),
+    ],
+)
+def test_stop_first_task_that_gives_only_503_gets_its_time(seconds, then, timeout, state):
+    site = Site()
+    site.deploy(app("web", "web:1", host="shop.test", **STOP_FIRST))
+    visit(site, {"GET /": [OK] * 50})
+    site.send(app("web", "web:2", host="shop.test", **STOP_FIRST), timeout=timeout * SECOND)
+    load_for(site, seconds, then)
+    release = site.finish(2)
+    assert (release.state, release.watch.evidence.worse_paths) == (state, state == State.REVERTED)
+    assert release.cause is None or ("`check`" in release.cause.message) == (then is OK)
+
+
+def test_switch_that_gives_503_is_reverted_with_the_advice_to_add_a_check():
+    site = Site()
+    site.deploy(app("web", "web:1", host="shop.test"))
+    visit(site, {"GET /": [OK] * 50})
+    site.send(app("web", "web:2", host="shop.test"))
+    load_for(site, 50)
+    assert "`check`" in site.finish(2).cause.message

@@ -36,6 +36,7 @@ def released(paths: dict, **options) -> Site:
     site.deploy(web("web:1"))
     keep_visiting(site, WORKING, 10)
     site.send(web("web:2"), **options)
+    site.run_until_change()
     serve(site, 2, paths)
     site.finish(2)
     return site

@@ -117,6 +117,7 @@ def test_guide_works_as_written(cluster: Cluster, reader: Reader) -> None:
 
     w1 = cluster.host("w1")
     w1.boot()
+    make_public(w1)
     w1.wait_for_engine()
     wait_for("w1 knows of its removal", lambda: "was removed" in cluster.pyswarm("w1", "info", check=False), 120)
     wait_for("w1 runs no task", lambda: "shop_" not in w1.run("docker", "ps"))

@@ -6910,24 +6910,56 @@ class Expiry(_message.Message):
 Global___Expiry: _TypeAlias = Expiry  # noqa: Y015
 
 @_typing.final
+class StatedUpdate(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HAS_ORDER_FIELD_NUMBER: _builtins.int
+    HAS_ROLLBACK_ORDER_FIELD_NUMBER: _builtins.int
+    HAS_PACE_FIELD_NUMBER: _builtins.int
+    HAS_DEPENDENTS_FIELD_NUMBER: _builtins.int
+    has_order: _builtins.bool
+    has_rollback_order: _builtins.bool
+    has_pace: _builtins.bool
+    has_dependents: _builtins.bool
+    def __init__(
+        self,
+        *,
+        has_order: _builtins.bool = ...,
+        has_rollback_order: _builtins.bool = ...,
+        has_pace: _builtins.bool = ...,
+        has_dependents: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_dependents", b"has_dependents", "has_order", b"has_order", "has_pace", b"has_pace", "has_rollback_order", b"has_rollback_order"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StatedUpdate: _TypeAlias = StatedUpdate  # noqa: Y015
+
+@_typing.final
 class WantedService(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     SPEC_FIELD_NUMBER: _builtins.int
     AFTER_FIELD_NUMBER: _builtins.int
+    STATED_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def spec(self) -> Global___ServiceSpec: ...
     @_builtins.property
     def after(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def stated(self) -> Global___StatedUpdate: ...
     def __init__(
         self,
         *,
         spec: Global___ServiceSpec | None = ...,
         after: _abc.Iterable[_builtins.str] | None = ...,
+        stated: Global___StatedUpdate | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec", "stated", b"stated"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "spec", b"spec", "stated", b"stated"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -7021,10 +7053,32 @@ Global___ReleaseRequest: _TypeAlias = ReleaseRequest  # noqa: Y015
 class ReleaseResult(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class OutagesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     OUTCOME_FIELD_NUMBER: _builtins.int
     RELEASE_FIELD_NUMBER: _builtins.int
     OBJECTS_FIELD_NUMBER: _builtins.int
     SKIPPED_FIELD_NUMBER: _builtins.int
+    OUTAGES_FIELD_NUMBER: _builtins.int
+    GAPS_FIELD_NUMBER: _builtins.int
     outcome: _builtins.str
     @_builtins.property
     def release(self) -> Global___Release: ...
@@ -7032,6 +7086,10 @@ class ReleaseResult(_message.Message):
     def objects(self) -> _containers.RepeatedCompositeFieldContainer[Global___ReleasedObject]: ...
     @_builtins.property
     def skipped(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def outages(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    @_builtins.property
+    def gaps(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -7039,10 +7097,12 @@ class ReleaseResult(_message.Message):
         release: Global___Release | None = ...,
         objects: _abc.Iterable[Global___ReleasedObject] | None = ...,
         skipped: _abc.Iterable[_builtins.str] | None = ...,
+        outages: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        gaps: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["release", b"release"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["objects", b"objects", "outcome", b"outcome", "release", b"release", "skipped", b"skipped"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["gaps", b"gaps", "objects", b"objects", "outages", b"outages", "outcome", b"outcome", "release", b"release", "skipped", b"skipped"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -219,9 +219,23 @@ class Expiry:
 
 
 @dataclass(frozen=True, slots=True)
+class StatedUpdate:
+    """Says what the files state about a service's updates. Its spec has values for these in any case."""
+
+    has_order: bool = False
+    has_rollback_order: bool = False
+    has_pace: bool = False
+    """Whether they set a `parallelism` or a `delay`."""
+    has_dependents: bool = False
+    """Whether a service of the files, other than its sidecars, names it in `depends_on`."""
+
+
+@dataclass(frozen=True, slots=True)
 class WantedService:
     spec: ServiceSpec = field(default_factory=ServiceSpec)
     after: tuple[str, ...] = ()
+    stated: StatedUpdate | None = None
+    """Set if the leader is to choose the order. Clients before version 0.7.0 write it into the spec themselves."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -303,3 +317,7 @@ class ReleaseResult:
     objects: tuple[ReleasedObject, ...] = ()
     skipped: tuple[str, ...] = ()
     """The one-shot services that a rollback leaves alone."""
+    outages: Mapping[str, str] = field(default_factory=dict)
+    """The announcements of restarts that clients will notice, by the services' names. Only a dry run has them."""
+    gaps: tuple[str, ...] = ()
+    """The same for routes, ports and networks that change their services."""

@@ -1,16 +1,32 @@
-"""Says whether a task's successor starts before or after the task's stop."""
+"""Says whether a task's successor starts before or after the task's stop. `against_overlap` has the rules."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
 
 from core.known_software import is_store
 from core.levels import LEVEL_0_5, LEVEL_0_6
-from core.model import Release, Service, ServiceMode, ServiceSpec, Task, UpdateOrder
-from core.settings.releases import Action, Method
+from core.model import (
+    Mount,
+    MountType,
+    PublishMode,
+    Release,
+    RunOptions,
+    Service,
+    ServiceMode,
+    ServiceSpec,
+    Task,
+    UpdateOrder,
+)
+from core.settings import volumes
+from core.settings.labels import STACK
+from core.settings.releases import ORDER_KEY, Action, Method
 from core.settings.service import settings_of
 from manager.queries.bindings import absent_volume, exclusive_volumes
 from manager.queries.clients import listens, open_ports_of
 from manager.queries.members import quorum_of
 from manager.queries.paths import is_only_place
-from manager.queries.releases import has_mark, member_of, safe_release_of
-from manager.queries.sidecars import members_of, tasks_beside
+from manager.queries.releases import has_mark, member_of, safe_release_of, services_of
+from manager.queries.sidecars import is_sidecar, members_of, tasks_beside
 from manager.queries.tasks import replicas_of
 from manager.queries.unnamed import passes_to, unnamed_data_of
 from manager.queries.waits import is_irreplaceable
@@ -19,6 +35,21 @@ from manager.state.store.level import level_of
 
 ORDERED = "pyswarm.ordered"
 """The service's label. Its value is `true` or `false`, in any case."""
+_START_FIRST = "set `order: start-first` in `deploy.update_config`"
+
+
+class Obstacle(NamedTuple):
+    """A reason why an old and a new task may not run together."""
+
+    why: str
+    key: str
+    """The key of the compose file, or the label, that changes this."""
+    advice: str = ""
+    is_stateful: bool = False
+    """Whether the second task would lack the first one's data."""
+
+
+_FIXED_ADDRESS = Obstacle("only one task can have its fixed address", "ipv4_address", "Let clients use its name")
 
 
 def is_ordered(spec: ServiceSpec) -> bool:
@@ -32,25 +63,118 @@ def is_safe(view: View, service: Service) -> bool:
 
 def starts_first(view: View, service: Service, is_rollback: bool = False) -> bool:
     """Return whether the service's new tasks start beside the old ones, unless a plan says otherwise."""
-    if not asks_to_start_first(view, service, is_rollback) or is_exclusive(view, service):
-        return False
-    return not why_stateful(view, service, safe_release_of(view, service))
+    if not asks_to_start_first(view, service, is_rollback):
+        return False  # the list would only add the reason
+    group = members_of(view, service)
+    exclusive = (name for member in group for name in exclusive_volumes(view, member))
+    return not any(against_overlap(view, group, safe_release_of(view, service), exclusive, is_rollback))
 
 
-def why_stateful(view: View, service: Service, release: Release | None) -> str:
-    """Return why a second task would lack the first one's data; empty if not, or if the file gives an order."""
-    if release is None or service.spec.name not in release.options.may_stop_first:
-        return ""
+def against_overlap(
+    view: View, group: Sequence[Service], release: Release | None, exclusive: Iterable[str], is_rollback: bool
+) -> Iterator[Obstacle]:
+    """Yield each reason why a service stops first, the strongest first.
+
+    `group` is the service, followed by its sidecars. `exclusive` names their volumes that allow one writer.
+    """
+    service = group[0]
+    if _has_fixed_address(service.spec):
+        yield _FIXED_ADDRESS
+    yield from map(_one_writer, exclusive)
+    has_default_order = release is not None and service.spec.name in release.options.may_stop_first
+    if has_default_order:
+        yield from _own_state(view, service)
+    if asks_to_start_first(view, service, is_rollback):
+        return
+    needs = [need for member in group for need in exclusive_needs(member.spec)]
+    needs += _unknown_clients(view, service)
+    yield from needs
+    if not (needs and has_default_order):
+        key = "deploy.rollback_config.order" if is_rollback else ORDER_KEY
+        yield Obstacle("its order is stop-first", key, f"If two of its tasks may run at the same time, change `{key}`")
+
+
+def exclusive_needs(spec: ServiceSpec) -> Iterator[Obstacle]:
+    """Yield what the spec needs that only one task can have. Without any, a server gets the order start-first."""
+    task = spec.task
+    options = task.container.run_options or RunOptions()
+    reserved = task.resources.reservations if task.resources else None
+    if is_ordered(spec):
+        yield Obstacle("each of its ordered slots has one task", ORDERED)
+    if _has_fixed_address(spec):
+        yield _FIXED_ADDRESS
+    if has_host_port(spec):
+        yield Obstacle("only one task of a node can have its port in mode host", "ports", "Use the mode ingress")
+    if "host" in task.node_networks:
+        yield Obstacle("it uses the host's network", "network_mode", "Use `ports` instead")
+    if options.devices or options.gpus or (reserved and reserved.generic):
+        yield Obstacle("it uses a device", ORDER_KEY, f"If two tasks may use it, {_START_FIRST}")
+    if task.placement and task.placement.max_replicas:
+        key = "deploy.placement.max_replicas_per_node"
+        yield Obstacle("its tasks on a node are limited", key, "Remove `max_replicas_per_node`")
+    yield from filter(None, map(_writer_of, task.container.mounts))
+
+
+def _writer_of(mount: Mount) -> Obstacle | None:
+    if mount.read_only or not mount.source:
+        return None
+    if mount.type is MountType.BIND and not mount.files:  # each task has its own copy of a project's file
+        advice = f"Add `:ro`, or if two tasks may write to it, {_START_FIRST}"
+        return Obstacle(f"it can write to {mount.source}", ORDER_KEY, advice)
+    labels = mount.volume.labels if mount.volume else {}
+    if mount.type is not MountType.VOLUME or volumes.settings_of(labels).sharing is volumes.Sharing.ALL:
+        return None
+    if not labels:  # the file cannot label an external volume
+        return Obstacle(f"it can write to {mount.source}", ORDER_KEY, f"If two tasks may write to it, {_START_FIRST}")
+    return _one_writer(mount.source)
+
+
+def _one_writer(volume: str) -> Obstacle:
+    advice = f"If two tasks may write to it, label it {volumes.SHARING}=all (never a database's volume)"
+    return Obstacle(f"volume {volume} allows one writer", volumes.SHARING, advice)
+
+
+def _own_state(view: View, service: Service) -> Iterator[Obstacle]:
+    """Yield why a second task would lack the first one's data."""
     for member in members_of(view, service):
         for data in unnamed_data_of(view, member.id):
             if data.volume.is_written and passes_to(data.volume, member.spec.task):
-                return f"its next task needs the data in its unnamed volume at {data.volume.target}"
+                why = f"its next task needs the data in its unnamed volume at {data.volume.target}"
+                yield Obstacle(why, ORDER_KEY, is_stateful=True)
     settings = settings_of(service.spec)
     # A web server may use the port of a database for something else.
     ports = () if settings.routes else {*(settings.ready.ports or ()), *open_ports_of(view, service)}
     if is_store(service.spec.task.container.image, ports):
-        return "it is a database or queue, and two tasks would have different data"
-    return ""
+        why = "it is a database or queue, and two tasks would have different data"
+        yield Obstacle(why, ORDER_KEY, is_stateful=True)
+
+
+def _unknown_clients(view: View, service: Service) -> Iterator[Obstacle]:
+    """Yield why nothing shows that the service is a server, or when a new task can take its clients."""
+    ports = settings_of(service.spec).ready.ports
+    if ports is None:
+        yield Obstacle("its readiness is not checked", ORDER_KEY, "Set `order: start-first`, and add a health check")
+        return
+    opened = list(open_ports_of(view, service))
+    if ports or (opened and _has_dependents(view, service)):
+        return
+    remedy = f"add `expose: {opened}`" if opened else "name its port under `expose`"
+    advice = f"If two of its tasks may run at the same time, {remedy}"
+    yield Obstacle("it names no port, so it may be a worker that must not run twice", "expose", advice)
+
+
+def _has_dependents(view: View, service: Service) -> bool:
+    others = services_of(view, service.spec.labels.get(STACK, "")).values()
+    awaited = (item.service for other in others if not is_sidecar(other) for item in other.spec.depends_on)
+    return service.spec.name in awaited
+
+
+def has_host_port(spec: ServiceSpec) -> bool:
+    return spec.endpoint is not None and any(port.publish_mode is PublishMode.HOST for port in spec.endpoint.ports)
+
+
+def _has_fixed_address(spec: ServiceSpec) -> bool:
+    return any(network.address for network in spec.task.networks)
 
 
 def asks_to_start_first(view: View, service: Service, is_rollback: bool = False) -> bool:
@@ -66,7 +190,7 @@ def asks_to_start_first(view: View, service: Service, is_rollback: bool = False)
 
 def is_exclusive(view: View, service: Service) -> bool:
     """Return whether a volume for one writer or a fixed address allows only one task in a slot, whatever the order."""
-    if any(network.address for network in service.spec.task.networks):
+    if _has_fixed_address(service.spec):
         return True
     return any(exclusive_volumes(view, member) for member in members_of(view, service))
 

@@ -13,7 +13,7 @@ PURE_MODULES = {
     "core/gotemplate": "*",
     "core/model": "secrets_and_configs",
     "core/settings": "acme autoscale backup_credentials canary cron cron_times defaults engine_needs label_families"
-    " log_limit paths proxy_protocol ready retention routes"
+    " gaps log_limit paths proxy_protocol ready retention routes"
     " run_options service sidecars socket_mounts task_template updates volumes",
     "core/transport": "client_addresses port_table",
     "ingress": "plan",
@@ -61,7 +61,7 @@ PURE_MODULES = {
     "pyswarm/client/compose": "builds document dotenv families fixed_addresses interpolation merge mounts names"
     " networks normal output readings section services shell_words start_order templates"
     " unsupported yaml_events",
-    "pyswarm/client/deployment": "existing_networks options outages port_order reporter",
+    "pyswarm/client/deployment": "existing_networks older_managers options outages port_order reporter",
     "pyswarm/client/hosts": "facts",
     "pyswarm/client/images": "dockerfile dockerignore",
     "pyswarm/client/migration": "copies handover leftovers mounts nodes notes pins places remnants specs startup"

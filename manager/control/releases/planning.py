@@ -20,6 +20,7 @@ from manager.control.releases.one_shots import ran_to_completion
 from manager.control.releases.order import in_order
 from manager.control.releases.removals import with_removal_times
 from manager.control.releases.restarts import left_off, restarted_specs
+from manager.control.releases.update_plan.defaults import with_default_orders
 from manager.control.releases.update_plan.plan import with_plans
 from manager.control.validation import validate_service_spec
 from manager.images.catalog import with_pinned_image
@@ -262,8 +263,9 @@ def _goal(view: View, request: ReleaseRequest, services: Mapping[str, Service]) 
 
 
 def _goal_of_deployment(view: View, request: ReleaseRequest, services: Mapping[str, Service]) -> _Goal:
+    staying = [] if request.prune else [service.spec for service in services.values()]
     specs: dict[str, ServiceSpec] = {}
-    for spec in (item.spec for item in request.services):
+    for spec in with_default_orders(request.services, staying):
         with about_service(spec.name):
             if spec.name in specs:
                 raise InvalidArgument("the request has this service twice")

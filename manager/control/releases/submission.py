@@ -37,6 +37,7 @@ from manager.control.releases.one_shots import busy_one_shots, halt_one_shots
 from manager.control.releases.planning import about_service, plan_release
 from manager.control.releases.renames import check_handovers
 from manager.control.releases.steps import finish_early, send
+from manager.control.releases.update_plan.outages import gaps_of, outages_of
 from manager.control.superseding import note_unchanged, set_expiry, supersede
 from manager.control.validation import validate_network_spec, validate_secret_or_config_spec
 from manager.images.catalog import find_image
@@ -69,7 +70,7 @@ _MAX_OPTIONS = 16 << 10
 def check_release(
     tx: Transaction, release_id: str, request: ReleaseRequest, ids: IdSource, now: int, memory: MemoryUse
 ) -> ReleaseResult:
-    """Raise the error that any step of the release would have. Return what `submit_release` would return.
+    """Raise the error that any step of the release would have. Return the result of `submit_release`, with outages.
 
     `tx` belongs to a copy of the store.
     """
@@ -81,11 +82,14 @@ def check_release(
         raise InvalidArgument("a release needs at least one service")
     result = submit_release(tx, release_id, request, ids, now, memory)
     rotated = [item.name for item in result.objects if item.kind == noun_of(Secret)]
-    if result.release is not None and result.outcome == Outcome.CREATED:
-        if result.release.backups:
-            advance_backups(tx, result.release, ids, now)
+    release = result.release
+    if release is not None and result.outcome == Outcome.CREATED:
+        if release.watch is not None:
+            result = replace(result, outages=outages_of(tx, release), gaps=gaps_of(tx, release))
+        if release.backups:
+            advance_backups(tx, release, ids, now)
         try:
-            _try_services(tx, result.release, ids, now)
+            _try_services(tx, release, ids, now)
         except InvalidArgument as error:
             if not request.is_rollback:
                 raise

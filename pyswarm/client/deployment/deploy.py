@@ -21,7 +21,7 @@ from pyswarm.client.deployment.releases import NOTHING_CHANGED, try_release
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.routes import report_removed_routes
 from pyswarm.client.deployment.service_waiting import report_schedules
-from pyswarm.client.deployment.side_effects import new_plans, warn_of_data, warn_of_deployment
+from pyswarm.client.deployment.side_effects import warn_of_data, warn_of_deployment
 from pyswarm.client.deployment.stack_images import Headers, prepare_services
 from pyswarm.client.errors import OperationFailed
 from pyswarm.client.images.upload import across_managers
@@ -60,7 +60,7 @@ def prepare_deployment(client: Client, desired: DesiredStack, options: DeployOpt
     tried = None
     if options.has_plans:
         tried = try_release(client, desired, headers, options, reporter, is_dry_run=True, intent="deploy")
-    warn_of_deployment(client, desired, before, new_plans(tried, options), options, reporter)
+    warn_of_deployment(client, desired, before, tried, options, reporter)
     _warn_of_removals(tried, reporter)
     is_release = tried is not None if options.has_plans else options.has_releases
     return Prepared(desired, before, headers, hints, is_release)
@@ -74,7 +74,7 @@ def deploy_stack(client: Client, prepared: Prepared, options: DeployOptions, rep
     desired, before, headers, hints, is_release = prepared
     response = try_release(client, desired, headers, options, reporter) if is_release else None
     if not response:
-        deploy_directly(client, desired, before, headers, hints, options, reporter)
+        deploy_directly(client, desired.without_leader(), before, headers, hints, options, reporter)
         return
     stack, release = desired.name, response.get("Release")
     if options.strict and release and not release.get("Strict"):  # the request has joined a running release

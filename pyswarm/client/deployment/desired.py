@@ -25,6 +25,7 @@ from pyswarm.client.connection import Client, files_path
 from pyswarm.client.deployment.existing_networks import check_networks
 from pyswarm.client.deployment.mount_hints import uncopied_paths
 from pyswarm.client.deployment.node_paths import label_paths
+from pyswarm.client.deployment.older_managers import with_default_orders
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.port_order import port_holders, published_ports
 from pyswarm.client.deployment.private_secrets import make_secrets_private
@@ -32,7 +33,7 @@ from pyswarm.client.deployment.project_paths import convert_project_paths
 from pyswarm.client.deployment.refusals import check_policy, policy_read, refusals_with_lines
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.routes import check_routes, former_owner, removed_routes, route_reads
-from pyswarm.client.deployment.safe_defaults import with_safe_defaults
+from pyswarm.client.deployment.safe_defaults import stated_updates, with_safe_defaults
 from pyswarm.client.deployment.service_calls import check_known_fields, check_read, check_services
 from pyswarm.client.errors import NOT_FOUND, ApiError
 from pyswarm.client.inputs.families import FAMILIES
@@ -60,6 +61,12 @@ class DesiredStack(NamedTuple):
     """What each bind mount in the files means, and which default limits of a team apply."""
     left_alone: Sequence[api.ServiceSpec] = ()
     """The present specs of the files' other services, if only some are deployed."""
+    stated: Mapping[str, api.StatedUpdate] = {}
+    """What the files state about updates, by the names of the services whose order the leader chooses."""
+
+    def without_leader(self) -> "DesiredStack":
+        """Return the stack with the orders that the leader would choose, for a deployment without a release."""
+        return self._replace(services=with_default_orders(self.services, self.stated), stated={})
 
 
 def desired_stack(
@@ -91,8 +98,11 @@ def desired_stack(
         for warning in once_each(uncopied_paths(stack, name, existing)):
             reporter.warn_once(warning)
     on_nodes = label_paths(client, stack, name, services, existing, options.leave_data)
+    stated = stated_updates(services, stack) if options.is_safe else {}
     if options.is_safe:
-        services = with_safe_defaults(services, stack, options.has_watch, can_end_streams=options.has_plans)
+        services = with_safe_defaults(services, stack, can_end_streams=options.has_plans)
+        if not options.leader_chooses_order:
+            services, stated = with_default_orders(services, stated, options.has_watch), {}
         make_secrets_private(services, stack)
     for warning in () if options.is_safe else once_each(short_starts(stack)):
         reporter.warn_once(warning)
@@ -104,7 +114,8 @@ def desired_stack(
         reporter.warn_once(warning)
     for warning in (*copied.warnings, *on_nodes.warnings):
         reporter.warn_once(f"WARNING: {warning}")
-    desired = DesiredStack(name, networks, external, files, services, stack, copied, [*copied.notes, *on_nodes.notes])
+    notes = [*copied.notes, *on_nodes.notes]
+    desired = DesiredStack(name, networks, external, files, services, stack, copied, notes, stated=stated)
     for service in desired.services:
         check_known_fields(client, service)
     specs = {service["Spec"]["Name"]: service["Spec"] for service in existing}

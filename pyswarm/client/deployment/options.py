@@ -46,6 +46,8 @@ class DeployOptions(NamedTuple):
     """Whether the cluster's releases can restart services. `with_cluster_settings` sets it."""
     has_plans: bool = False
     """Whether the leader plans this release: under `safe`, from feature level 8. `with_cluster_settings` sets it."""
+    leader_chooses_order: bool = False
+    """Whether it also chooses the order and announces the outages: from feature level 9."""
     stores_inputs: bool = False
     """Whether the cluster stores variables, and the files of each release. `with_cluster_settings` sets it."""
     compresses: bool = False

@@ -16,11 +16,11 @@ from pyswarm.client.deployment.outages import early_removals
 from pyswarm.client.deployment.overwrites import warn_of_overwrites
 from pyswarm.client.deployment.releases import dry_run_read, try_release
 from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.deployment.safe_defaults import with_chosen_order
 from pyswarm.client.deployment.service_calls import check_read, check_services
 from pyswarm.client.deployment.side_effects import (
     compare,
     compare_reads,
-    new_plans,
     unnamed_volume_reads,
     warn_of_deployment,
 )
@@ -67,7 +67,7 @@ def plan_stack(
     tried = None
     if options.has_releases:
         tried = try_release(client, desired, headers, options, reporter, is_dry_run=True)
-    warn_of_deployment(client, desired, existing, new_plans(tried, options), options, reporter, others=known)
+    warn_of_deployment(client, desired, existing, tried, options, reporter, others=known)
     if tried:
         for note in _release_notes(client, desired.name, tried):
             reporter.warn(note)
@@ -78,7 +78,7 @@ def plan_stack(
     networks = network_names(client) if existing else {}
     lines = list(needed_builds)
     lines += _new_objects(client, desired, ids, bool(tried))
-    lines += _services(desired, existing, ids, networks, options.prune, show_values)
+    lines += _services(_as_stored(desired, existing, tried), existing, ids, networks, options.prune, show_values)
     if tried:
         lines += _repeated_runs(tried, existing)
         lines += [
@@ -87,6 +87,21 @@ def plan_stack(
     if tried and (lines or any("Refilled" in plan for plan in plans_of(tried.get("Release")).values())):
         lines += plan_lines(tried.get("Release"))
     return lines
+
+
+def _as_stored(
+    desired: DesiredStack, existing: Mapping[str, api.Service], tried: api.ReleaseResult | None
+) -> DesiredStack:
+    """Return the stack with the orders that the leader has chosen. Without a release, they are the present ones."""
+    if tried is None:
+        return desired.without_leader()
+    released = tried.get("Release", {}).get("Services", ())
+    chosen = specs_of(existing) | {item["Name"]: item["Spec"] for item in released if "Spec" in item}
+    services = [
+        with_chosen_order(spec, chosen[spec["Name"]]) if spec["Name"] in desired.stated else spec
+        for spec in desired.services
+    ]
+    return desired._replace(services=services)
 
 
 def _last_reads(

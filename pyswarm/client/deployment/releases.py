@@ -57,6 +57,7 @@ def with_cluster_settings(client: Client, options: DeployOptions, reporter: Repo
         has_watch=level >= LEVEL_0_5,
         compresses=level >= LEVEL_0_7,
         has_plans=policy == SAFE and level >= LEVEL_0_6,
+        leader_chooses_order=policy == SAFE and level >= LEVEL_0_7,
     )
     if policy == SAFE:
         require_releases(options, "the release policy safe")
@@ -130,7 +131,12 @@ def _release_of(desired: DesiredStack, headers: Mapping[str, Headers], options: 
     """Return the request for a release. `headers` has the registry credentials by the services' names."""
     after = prerequisites({spec["Name"]: spec for spec in desired.services})
     services = [
-        {"Spec": spec, "After": after[name], "RegistryAuth": headers.get(name, {}).get(REGISTRY_AUTH, "")}
+        {
+            "Spec": spec,
+            "After": after[name],
+            "RegistryAuth": headers.get(name, {}).get(REGISTRY_AUTH, ""),
+            **omit_none(Stated=desired.stated.get(name)),
+        }
         for spec in desired.services
         for name in [spec["Name"]]
     ]

@@ -7,7 +7,6 @@ from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.release_waiting import ReleaseWait
 from pyswarm.client.deployment.releases import settings_of, submit
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.deployment.safe_defaults import drop_default_orders
 from pyswarm.client.deployment.side_effects import announce, new_plans, running_tasks, warn_of_data
 from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.client.lookups import services_by_name, specs_of
@@ -31,11 +30,10 @@ def restart_stack(client: Client, stack: str, names: Sequence[str], options: Dep
         raise OperationFailed(error.reason) from None
     before = services_by_name(client, stack)
     specs = specs_of(before)
-    drop_default_orders(specs)
     restarted = {item["Name"] for item in changed_services(tried["Release"])}
     replaced = [spec for name, spec in specs.items() if name in restarted]
     plans = new_plans(tried, options)
-    unannounced = announce(specs, replaced, running_tasks(client, stack, before), plans, reporter)
+    unannounced = announce(specs, replaced, running_tasks(client, stack, before), tried, options, reporter)
     warn_of_data(client, replaced, plans, unannounced, reporter)
     for warning in () if options.has_plans else _lost_volumes(replaced):
         reporter.warn(warning)

@@ -1,7 +1,6 @@
 """Returns a stack to an earlier release, and cancels a release that runs."""
 
 from collections.abc import Iterator, Mapping
-from copy import deepcopy
 
 from core.settings.hazards import HazardCode
 from core.settings.releases import Action, Outcome, State
@@ -18,7 +17,6 @@ from pyswarm.client.deployment.releases import (
     submit,
 )
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.deployment.safe_defaults import drop_default_orders
 from pyswarm.client.deployment.side_effects import (
     announce,
     new_plans,
@@ -30,7 +28,7 @@ from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.client.hazards import check_change, hazards_of, release_proposal, report
 from pyswarm.client.lookups import network_names, services_by_name, specs_of
 from pyswarm.client.retry import across_restarts
-from pyswarm.client.texts.plans import Plans, plan_lines
+from pyswarm.client.texts.plans import plan_lines
 from pyswarm.client.texts.releases import changed_services, ending, heading
 from pyswarm.common import api
 from pyswarm.common.batch import REGISTRY_AUTH
@@ -68,9 +66,8 @@ def roll_back_stack(
         entries = changed_services(tried.get("Release"))
     except ApiError as error:
         raise OperationFailed(error.reason) from None
-    plans = new_plans(tried, options)
-    across_restarts(lambda: _check(client, stack, entries, before, plans, reporter), NOTHING_CHANGED, reporter.warn)
-    warn_of_moves(specs_of(before), _specs_after(entries, before), networks, reporter)
+    across_restarts(lambda: _check(client, stack, tried, before, options, reporter), NOTHING_CHANGED, reporter.warn)
+    warn_of_moves(specs_of(before), _specs_after(entries, before), networks, tried, options, reporter)
     if options.with_registry_auth:
         request["RegistryAuth"] = {
             item["Name"]: registry_headers(client, image_of(item["Spec"]), True, reporter)[REGISTRY_AUTH]
@@ -92,21 +89,22 @@ def roll_back_stack(
 def _check(
     client: Client,
     stack: str,
-    entries: list[api.ReleasedService],
+    tried: api.ReleaseResult,
     before: Mapping[str, api.Service],
-    plans: Plans | None,
+    options: DeployOptions,
     reporter: Reporter,
 ) -> None:
     """Report the rollback's hazards, and the outages in its plans that these do not name."""
+    entries = changed_services(tried.get("Release"))
+    plans = new_plans(tried, options)
     hazards = hazards_of(client, {**release_proposal(entries), "Planned": plans is not None})
     report(hazards, reporter.warn_once)
     if plans is None:
         return
-    specs = deepcopy(_specs_after(entries, before))
-    drop_default_orders(specs)
+    specs = _specs_after(entries, before)
     named = {hazard["Service"] for hazard in hazards if hazard["Code"] == HazardCode.RESTARTED}
     others = [spec for name, spec in specs.items() if name in plans and name not in named]
-    announce(specs, others, running_tasks(client, stack, before), plans, reporter)
+    announce(specs, others, running_tasks(client, stack, before), tried, options, reporter)
 
 
 def _specs_after(entries: list[api.ReleasedService], before: Mapping[str, api.Service]) -> dict[str, api.ServiceSpec]:

@@ -9,14 +9,9 @@ from core.settings.releases import Outcome
 from pyswarm.client.connection import Client, files_path, path_to
 from pyswarm.client.deployment.desired import DesiredStack, with_placeholder_ids
 from pyswarm.client.deployment.mount_hints import hint_about_edits, mounted_in_place
+from pyswarm.client.deployment.older_managers import Specs, assumed_plan, guessed_gaps, guessed_outage
 from pyswarm.client.deployment.options import DeployOptions
-from pyswarm.client.deployment.outages import (
-    Specs,
-    assumed_plan,
-    outage_of_restart,
-    outages_of_moves,
-    outages_of_networks,
-)
+from pyswarm.client.deployment.outages import marked
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.hazards import hazards_of, hazards_read, report
 from pyswarm.client.lookups import filters_for, network_names, specs_of
@@ -45,12 +40,15 @@ def warn_of_deployment(
     client: Client,
     desired: DesiredStack,
     existing: Mapping[str, api.Service],
-    plans: Plans | None,
+    tried: api.ReleaseResult | None,
     options: DeployOptions,
     reporter: Reporter,
     others: Collection[api.ServiceSpec] = (),
 ) -> None:
-    """Warn of all side effects, and also of the unnamed volumes of `others`."""
+    """Warn of all side effects, and also of the unnamed volumes of `others`. `tried` is the release's dry run."""
+    plans = new_plans(tried, options)
+    if tried is None:
+        desired = desired.without_leader()
     specs = {spec["Name"]: spec for spec in (*desired.services, *desired.left_alone)}
     may_change = bool(existing) and (plans is None or bool(plans))
     if plans is None and existing:
@@ -62,10 +60,10 @@ def warn_of_deployment(
         replaced = [spec for name, spec in specs.items() if "Method" in plans.get(name, {})]
     running = running_tasks(client, desired.name, existing)
     _warn_of_edits(client, desired, running, replaced, options, reporter)
-    unannounced = announce(specs, replaced, running, plans, reporter)
+    unannounced = announce(specs, replaced, running, tried, options, reporter)
     warn_of_data(client, [*replaced, *others], plans, unannounced, reporter)
     if options.is_safe and may_change:
-        warn_of_moves(specs_of(existing), specs, networks, reporter)
+        warn_of_moves(specs_of(existing), specs, networks, tried, options, reporter)
 
 
 def _restarted(
@@ -102,12 +100,18 @@ def _compare_read(noun: str, body: api.SecretSpec) -> Read[api.Comparison]:
 
 
 def announce(
-    specs: Specs, replaced: Sequence[api.ServiceSpec], running: RunningTasks, plans: Plans | None, reporter: Reporter
+    specs: Specs,
+    replaced: Sequence[api.ServiceSpec],
+    running: RunningTasks,
+    tried: api.ReleaseResult | None,
+    options: DeployOptions,
+    reporter: Reporter,
 ) -> Unannounced:
     """Warn of the tasks that no node could run, and of the outages of the services `replaced`.
 
     `specs` has all services of the stack.
     """
+    plans = new_plans(tried, options)
     for name, plan in (plans or {}).items():
         if "Unplaceable" in plan:
             reporter.warn(f"! {plan['Unplaceable']}")
@@ -117,10 +121,13 @@ def announce(
     for spec in replaced:
         main = specs.get(main_of(spec) or "", spec)  # a sidecar restarts its whole group
         name = main["Name"]
-        plan = assumed_plan(main, running().get(name, ())) if plans is None else plans.get(name, {})
-        tasks = running().get(name) if plan.get("Outage") else None
-        if tasks and (text := outage_of_restart(main, specs, tasks, plan)):
-            reporter.warn_once(text)
+        plan = assumed_plan(main, specs, running().get(name, ())) if plans is None else plans.get(name, {})
+        if tried is not None and options.leader_chooses_order:
+            text = tried.get("Outages", {}).get(name, "")
+        else:
+            text = guessed_outage(main, running().get(name, ()), plan) if plan.get("Outage") else ""
+        if text:
+            reporter.warn_once(marked(text))
             continue
         unannounced.add((HazardCode.QUORUM, spec["Name"]))
         if plans is None or plan.get("Outage"):
@@ -155,10 +162,21 @@ def _restart_proposal(specs: Sequence[api.ServiceSpec], plans: Plans | None) -> 
     return proposal
 
 
-def warn_of_moves(current: Specs, desired: Specs, networks: Mapping[str, str], reporter: Reporter) -> None:
+def warn_of_moves(
+    current: Specs,
+    desired: Specs,
+    networks: Mapping[str, str],
+    tried: api.ReleaseResult | None,
+    options: DeployOptions,
+    reporter: Reporter,
+) -> None:
     """Warn of the outages from routes, ports and networks that change their services."""
-    for text in (*outages_of_moves(current, desired), *outages_of_networks(current, desired, networks)):
-        reporter.warn(text)
+    if tried is not None and options.leader_chooses_order:
+        gaps = tried.get("Gaps", [])
+    else:
+        gaps = guessed_gaps(current, desired, networks)
+    for text in gaps:
+        reporter.warn(marked(text))
 
 
 def _warn_of_edits(

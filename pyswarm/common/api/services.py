@@ -360,9 +360,22 @@ class Release(TypedDict):
 ReleasedObject = TypedDict("ReleasedObject", {"Kind": str, "Name": str, "Action": str})
 
 
+class StatedUpdate(TypedDict):
+    """What the files state about the updates of a service in a release's request."""
+
+    Order: bool
+    RollbackOrder: bool
+    Pace: bool
+    """Whether they set a parallelism or a delay."""
+    Dependents: bool
+
+
 class ReleaseResult(TypedDict):
     Outcome: str
     Release: NotRequired[Release]
     Skipped: NotRequired[list[str]]
+    Outages: NotRequired[dict[str, str]]
+    """By the names of the services that restart."""
+    Gaps: NotRequired[list[str]]
     Objects: list[ReleasedObject]
     Warnings: list[str]

@@ -12,7 +12,7 @@ from core.model import (
     ReleaseRequest,
     WantedService,
 )
-from core.model.releases import Origin, ReleaseInputs
+from core.model.releases import Origin, ReleaseInputs, StatedUpdate
 from core.model.requests import Evidence, Regression
 from core.settings.releases import ACTIVE, NO_LIMIT, Action, Revert
 from manager.control.releases.planning import about_service, with_credentials
@@ -32,7 +32,7 @@ def read_deployment(fields: Fields, stack: str, by: str) -> ReleaseRequest:
     return ReleaseRequest(
         stack,
         _read_options(fields, by),
-        tuple(map(_read_service, fields.children("Services"))),
+        tuple(map(read_wanted_service, fields.children("Services"))),
         tuple(map(read_network_spec, fields.items("Networks"))),
         tuple(map(read_secret_spec, fields.items("Secrets"))),
         tuple(map(read_config_spec, fields.items("Configs"))),
@@ -103,12 +103,25 @@ def read_origin(fields: Fields | None) -> Origin | None:
     return Origin(fields.text("FirstCommit"), fields.texts("Remotes"), fields.text("Folder"))
 
 
-def _read_service(fields: Fields) -> WantedService:
+def read_wanted_service(fields: Fields) -> WantedService:
     body = fields.value("Spec")
     with about_service(Fields(body, fields.name("Spec")).text("Name")):
         spec = read_service_spec(body)
         credentials = checked_credentials(fields.text("RegistryAuth"))
-    return WantedService(with_credentials(spec, credentials), fields.texts("After"))
+    return WantedService(
+        with_credentials(spec, credentials), fields.texts("After"), _read_stated(fields.child("Stated"))
+    )
+
+
+def _read_stated(fields: Fields | None) -> StatedUpdate | None:
+    if fields is None:
+        return None
+    return StatedUpdate(
+        has_order=fields.flag("Order"),
+        has_rollback_order=fields.flag("RollbackOrder"),
+        has_pace=fields.flag("Pace"),
+        has_dependents=fields.flag("Dependents"),
+    )
 
 
 def show_release(release: Release, details: Mapping[str, api.ReleaseProgress], with_specs: bool = False) -> api.Release:

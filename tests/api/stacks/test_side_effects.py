@@ -5,7 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from core.model import Readiness, ReadyState
+from core.levels import LEVEL, LEVEL_0_6
+from core.model import Readiness, ReadyState, Release
 from tests.support.commands.docker_cli import Result
 from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.memory.memory_cluster import MemoryCluster
@@ -50,8 +51,8 @@ async def test_outages_of_restarted_services_are_announced_with_advice(stack, cl
         assert sorted(outages(await stack(command, SHOP.replace("%s", "2")))) == [
             "! shop.test is down while shop_web restarts: volume shop_media allows one writer. If two tasks may write "
             "to it, label it pyswarm.volume.sharing=all (never a database's volume)",
-            "! shop_api listens, but names no port, so its clients fail while it restarts. If two of its tasks may run "
-            "at the same time, add `expose: [9000]`",
+            "! shop_api is down while it restarts: it names no port, so it may be a worker that must not run twice. "
+            "If two of its tasks may run at the same time, add `expose: [9000]`",
             "! shop_cache is down while it restarts: it is a database or queue, and two tasks would have different "
             "data",
         ]
@@ -77,6 +78,20 @@ async def test_change_of_the_policy_restarts_no_task(stack, cluster: MemoryClust
         assert cluster.store.service_by_name("shop_cache").spec.labels.get("pyswarm.ready") == label
         assert {(task.id, task.desired_state) for task in cluster.tasks.values()} == tasks
         assert (await stack("plan", text, policy=policy)).stdout == "No changes.\n"
+
+
+async def test_file_that_the_client_has_given_its_orders_is_unchanged_for_a_leader_that_chooses_them(stack, cluster):
+    text = SHOP.replace("%s", "1")
+    await cluster.write(lambda tx: tx.change(tx.cluster, level=LEVEL_0_6))
+    await stack("deploy", text)
+    await cluster.write(lambda tx: tx.change(tx.cluster, level=LEVEL))
+    assert (await stack("plan", text)).stdout == "No changes.\n"
+    await stack("deploy", text)
+    assert [release.number for release in cluster.store.all(Release)] == [1]
+    stopping = text.replace("expose: [6379],", "expose: [6379], deploy: {update_config: {order: stop-first}},")
+    assert 'Order: "start-first" -> "stop-first"' in (await stack("plan", stopping)).stdout
+    await stack("deploy", stopping)
+    assert 'Order: "stop-first" -> "start-first"' in (await stack("plan", text)).stdout
 
 
 async def test_new_mount_of_another_stack_s_volume_is_refused_unless_it_is_external(stack):
@@ -145,7 +160,9 @@ async def test_announcement_has_all_lines_that_avoid_the_outage(stack, cluster: 
         ),
     ],
 )
-async def test_other_outages_are_announced(stack, old: str, new: str, announcement: str):
+@pytest.mark.parametrize("level", [LEVEL, LEVEL_0_6], ids=["by the leader", "by the client"])
+async def test_other_outages_are_announced(stack, cluster: MemoryCluster, level, old: str, new: str, announcement: str):
+    await cluster.write(lambda tx: tx.change(tx.cluster, level=level))
     text = "services: {%s}\nnetworks: {back: {}}"
     assert (await stack("deploy", text % old)).exit == 0
     for command in ("plan", "deploy"):

@@ -1,4 +1,4 @@
-"""The defaults of the release policy `safe`."""
+"""The defaults of the release policy `safe`, with the orders that the client chooses for older managers."""
 
 from pathlib import Path
 
@@ -9,7 +9,8 @@ from core.settings import ready, updates
 from core.settings.volumes import SHARING
 from pyswarm.client.compose.load import load
 from pyswarm.client.compose.services import service_body
-from pyswarm.client.deployment.safe_defaults import obstacles, with_safe_defaults
+from pyswarm.client.deployment.older_managers import assumed_plan, with_default_orders
+from pyswarm.client.deployment.safe_defaults import stated_updates, with_safe_defaults
 from pyswarm.common import api
 from pyswarm.common.spec_changes import changes
 
@@ -34,7 +35,8 @@ def specs_of(text: str, folder: Path, is_safe: bool = True, can_end_streams: boo
     stack = load([str(folder / "compose.yaml")], {}, name="s")
     services = [service_body(stack, "s", key) for key in stack.services]
     if is_safe:
-        services = with_safe_defaults(services, stack, has_watch=True, can_end_streams=can_end_streams)
+        services = with_safe_defaults(services, stack, can_end_streams=can_end_streams)
+        services = with_default_orders(services, stated_updates(services, stack))
     return {item["Name"]: item for item in services}
 
 
@@ -82,7 +84,7 @@ def test_label_lists_the_tcp_ports(tmp_path: Path):
         ("network_mode: host", "host's network"),
         ("networks: {n: {ipv4_address: 10.9.0.9}}", "fixed address"),
         ("devices: [/dev/ttyUSB0]", "device"),
-        ("deploy: {placement: {max_replicas_per_node: 1}}", "max_replicas_per_node"),
+        ("deploy: {placement: {max_replicas_per_node: 1}}", "tasks on a node are limited"),
         ("deploy: {labels: {pyswarm.ordered: 'true'}}", "ordered"),
         ("volumes: [/srv:/srv]", "write to /srv"),
         ("volumes: [vol:/v]", "volume s_vol allows one writer"),
@@ -94,7 +96,7 @@ def test_service_stays_stop_first(keys: str, reason: str, tmp_path: Path):
     rest = "volumes: {vol: {}}\nnetworks: {n: {ipam: {config: [{subnet: 10.9.0.0/24}]}}}"
     specs = specs_of(f"services: {{a: {{image: a, expose: [80], {keys}}}}}\n{rest}", tmp_path)
     assert "start-first" not in orders(specs["s_a"])
-    assert reason in "".join(obstacles(specs["s_a"], specs))
+    assert reason in assumed_plan(specs["s_a"], specs, [])["Why"]
 
 
 def test_volume_of_a_sidecar_keeps_its_main_service_stop_first(tmp_path: Path):

@@ -6,17 +6,14 @@ from typing import NamedTuple
 
 from core.model import (
     FailureAction,
-    PublishMode,
-    RunOptions,
     Service,
     ServiceMode,
-    ServiceSpec,
     TaskState,
     UpdateConfig,
 )
 from core.model.releases import UpdatePlan
-from core.settings import updates, volumes
-from core.settings.releases import ORDER_KEY, Method, Revert
+from core.settings import updates
+from core.settings.releases import Method, Revert
 from core.settings.service import settings_of
 from manager.control.releases.update_plan.changes import GroupChange
 from manager.orchestrator.update_status import is_unfinished
@@ -25,8 +22,7 @@ from manager.queries.conditions import MAY_SERVE, condition_of
 from manager.queries.members import quorum_of
 from manager.queries.sidecars import is_sidecar
 from manager.queries.tasks import replaces_tasks, replicas_of
-from manager.queries.update_order import ORDERED, asks_to_start_first, is_ordered, why_stateful
-from manager.routing.ports import ports_of
+from manager.queries.update_order import ORDERED, Obstacle, against_overlap, has_host_port, is_ordered
 from manager.storage.volumes.problems import exclusive_after_update
 from manager.trials.canary_checks import shared_change
 from manager.trials.status import needs_canary
@@ -35,7 +31,6 @@ from manager.trials.status import needs_canary
 class _Rule(NamedTuple):
     why: str
     key: str = ""
-    is_stateful: bool = False
 
 
 def method_for(change: GroupChange) -> UpdatePlan:
@@ -44,8 +39,8 @@ def method_for(change: GroupChange) -> UpdatePlan:
         return UpdatePlan()
     if not change.release.is_rollback and needs_canary(change.view, change.before, change.service.spec):
         return UpdatePlan(Method.CANARY, "it has canary settings", "x-canary")
-    if rule := next(_against_overlap(change), None):
-        return replace(stop_first(change, rule.why, rule.key), is_stateful=rule.is_stateful)
+    if obstacle := next(obstacles_of(change), None):
+        return replace(stop_first(change, obstacle.why, obstacle.key), is_stateful=obstacle.is_stateful)
     if rule := next(_against_switch(change, change.before), None):
         return UpdatePlan(Method.BATCHES, rule.why, rule.key)
     return UpdatePlan(Method.SWITCH, "it is a server that may run twice", updates.SWITCH)
@@ -64,47 +59,11 @@ def _config(change: GroupChange) -> UpdateConfig:
     return (spec.rollback if change.release.is_rollback else spec.update) or UpdateConfig()
 
 
-def _against_overlap(change: GroupChange) -> Iterator[_Rule]:
-    view, service = change.view, change.service
-    if any(network.address for network in service.spec.task.networks):
-        yield _Rule("only one task can have its fixed address", "ipv4_address")
-    for member in change.services:
-        for name in exclusive_after_update(view, member):
-            yield _Rule(f"volume {name} allows one writer", volumes.SHARING)
-    if reason := why_stateful(view, service, change.release):
-        yield _Rule(reason, ORDER_KEY, is_stateful=True)
-    if asks_to_start_first(view, service, change.release.is_rollback):
-        return
-    # The order is stop-first. The remaining rules say why start-first is not the service's default.
-    for member in change.services:
-        yield from _exclusive_needs(member.spec)
-    ports = settings_of(service.spec).ready.ports
-    if ports is None:
-        yield _Rule("its readiness is not checked", ORDER_KEY)
-    if not ports:
-        yield _Rule("it names no port, so it may be a worker that must not run twice", "expose")
-    yield _Rule("its order is stop-first", "deploy.rollback_config.order" if change.release.is_rollback else ORDER_KEY)
-
-
-def _exclusive_needs(spec: ServiceSpec) -> Iterator[_Rule]:
-    task = spec.task
-    options = task.container.run_options or RunOptions()
-    reserved = task.resources.reservations if task.resources else None
-    if _has_host_port(spec):
-        yield _Rule("only one task of a node can have its port in mode host", "ports")
-    if "host" in task.node_networks:
-        yield _Rule("it uses the host's network", "network_mode")
-    if options.devices or options.gpus or (reserved and reserved.generic):
-        yield _Rule("it uses a device", ORDER_KEY)
-    if task.placement and task.placement.max_replicas:
-        yield _Rule("its tasks on a node are limited", "deploy.placement.max_replicas_per_node")
-    if is_ordered(spec):
-        yield _Rule("each of its ordered slots has one task", ORDERED)
-    for mount in task.container.mounts:
-        labels = mount.volume.labels if mount.volume else {}
-        is_shared = volumes.settings_of(labels).sharing is volumes.Sharing.ALL
-        if mount.source and not (mount.read_only or mount.files or is_shared):
-            yield _Rule(f"it can write to {mount.source}", ORDER_KEY)
+def obstacles_of(change: GroupChange) -> Iterator[Obstacle]:
+    """Yield the reasons why the service stops first with its new spec."""
+    view, release = change.view, change.release
+    exclusive = (name for member in change.services for name in exclusive_after_update(view, member))
+    return against_overlap(view, change.services, release, exclusive, release.is_rollback)
 
 
 def _against_switch(change: GroupChange, before: Service) -> Iterator[_Rule]:
@@ -123,7 +82,7 @@ def _by_kind_of_service(change: GroupChange) -> Iterator[_Rule]:
         yield _Rule(f"it has more than {updates.MAX_SWITCHED} replicas", "deploy.replicas")
     if is_ordered(spec):
         yield _Rule("its slots are ordered", ORDERED)
-    if _has_host_port(spec):
+    if has_host_port(spec):
         yield _Rule("a port in mode host cannot be switched", "ports")
     if settings_of(spec).canary is not None:
         yield _Rule("it has canary settings, which do not apply to this update", "x-canary")
@@ -159,7 +118,3 @@ def _by_old_tasks(change: GroupChange, before: Service) -> Iterator[_Rule]:
         yield _Rule(f"a switch cannot {shared}")
     if not replaces_tasks(old.task, new.task):
         yield _Rule("its containers stay the same, and only its constraints or routes change")
-
-
-def _has_host_port(spec: ServiceSpec) -> bool:
-    return any(port.publish_mode is PublishMode.HOST for port in ports_of(spec))

@@ -57,6 +57,8 @@ async def deploy(request: web.Request) -> web.Response:
     With a `TTL` in nanoseconds, the stack is [removed after this time](stacks.md#stacks-that-expire).
     With `Restart` instead of specs, it [restarts](releases.md#restarts) the services named in `Restarted`, or all.
     Under the policy `safe`, each changed or restarted service has a [`Plan`](stacks.md#the-plan-of-a-release).
+    The leader then chooses the order of each service with `Stated`, which says whether its files have an `Order`, a
+    `RollbackOrder`, a `Pace` (a parallelism or a delay) and `Dependents`. A dry run announces `Outages` and `Gaps`.
     `MayStopFirst` names the services that may stop first if the nodes have no room for one more task.
     With `AcceptErrors`, failed requests do not fail the release.
     With `Strict`, it fails instead of being kept although paths became worse.
@@ -155,6 +157,7 @@ async def _submit(request: web.Request, read: Callable[[Fields, str, str], Relea
     body: api.ReleaseResult = {
         "Outcome": result.outcome,
         **omit_zero(Release=shown, Skipped=list(result.skipped)),
+        **omit_zero(Outages=dict(result.outages), Gaps=list(result.gaps)),
         "Objects": [show_object(item) for item in result.objects],
         "Warnings": warnings,
     }

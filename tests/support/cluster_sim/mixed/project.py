@@ -10,9 +10,10 @@ from pyswarm.client.compose.load import load
 from pyswarm.client.compose.networks import network_bodies
 from pyswarm.client.compose.services import service_body
 from pyswarm.client.deployment.groups import prerequisites
-from pyswarm.client.deployment.safe_defaults import with_safe_defaults, without_order
+from pyswarm.client.deployment.safe_defaults import stated_updates, with_safe_defaults, without_order
+from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.networks import read_network_spec
-from pyswarm.daemon.wire.service import read_service_spec
+from pyswarm.daemon.wire.releases import read_wanted_service
 from tests.support.cluster_sim.mixed.specs import GOOD_IMAGES, HOST, PORT, STACK, Image
 from tests.support.memory.releases import request_for
 
@@ -20,6 +21,10 @@ Table = dict[str, Any]
 BACKUP_TARGET = "offsite"
 PUBLISHED_PORT = 8080
 _MOST_AUTOSCALED = 3
+
+
+def _wanted(spec: object, after: list[str], stated: object) -> WantedService:
+    return read_wanted_service(Fields({"Spec": spec, "After": after, "Stated": stated}))
 
 
 class Project:
@@ -67,9 +72,10 @@ class Project:
         document = {"services": services, "volumes": self._volumes, "networks": {"typo": {"external": True}}}
         stack = load(["-"], {}, json.dumps(document), name=STACK)
         bodies = [service_body(stack, STACK, key) for key in stack.services]
-        bodies = with_safe_defaults(bodies, stack, True)
+        bodies = with_safe_defaults(bodies, stack)
+        stated = stated_updates(bodies, stack)
         after = prerequisites({body["Name"]: body for body in bodies})
-        wanted = tuple(WantedService(read_service_spec(body), tuple(after[body["Name"]])) for body in bodies)
+        wanted = tuple(_wanted(body, after[body["Name"]], stated.get(body["Name"])) for body in bodies)
         networks = tuple(map(read_network_spec, network_bodies(stack, STACK)[0]))
         options = request_for(may_stop_first=tuple(without_order(stack, STACK))).options
         return ReleaseRequest(STACK, options, wanted, networks, prune=True)

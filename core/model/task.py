@@ -46,7 +46,7 @@ class Peers:
     address: str = ""
     """The address of a running task, in a network of its spec if it has one."""
     has_run: bool = False
-    """Whether a task with the same spec has run before."""
+    """Whether a task with the same spec has run before, unless a release has yet to prove that spec."""
     ports: tuple[int, ...] = ()
     """The open ports of that running task, if the label names no port."""
     keeps_running: bool = False

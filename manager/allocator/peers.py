@@ -5,9 +5,11 @@ from itertools import islice
 
 from core.levels import LEVEL_0_5
 from core.model import Peers, ReadyState, Task, TaskState
+from core.settings.releases import State
 from core.settings.service import settings_of
 from manager.queries.handover import rivals_of
-from manager.queries.tasks import counts_as_running, ended_by_itself, is_wanted, neighbours, newest
+from manager.queries.releases import safe_release_of, unpacked
+from manager.queries.tasks import counts_as_running, ended_by_itself, is_wanted, neighbours, newest, replaces_tasks
 from manager.queries.waits import may_still_run
 from manager.state.store import View, slot_of
 from manager.state.store.level import level_of
@@ -26,6 +28,7 @@ def peers_of(view: View, task: Task) -> Peers | None:
     if ports is None:
         return None
     others = _other_tasks(view, task)
+    same = [other for other in others if other.spec == task.spec]
     running = [other for other in others if other.status.state is TaskState.RUNNING and may_still_run(view, other)]
     checks = [other.status.readiness for other in running if other.status.readiness]
     reachable = [other for other in running if other.addresses and counts_as_running(view, other)]
@@ -34,7 +37,7 @@ def peers_of(view: View, task: Task) -> Peers | None:
     peers = Peers(
         listen=any(check.state is ReadyState.READY or ports.intersection(check.open_ports) for check in checks),
         address=reachable[0].addresses[0].address.partition("/")[0] if reachable else "",
-        has_run=any(other.status.started_at and other.spec == task.spec for other in others),
+        has_run=any(other.status.started_at for other in same) and not _is_new_version(view, task),
     )
     if level_of(view) < LEVEL_0_5:
         return peers
@@ -42,6 +45,16 @@ def peers_of(view: View, task: Task) -> Peers | None:
     if ports:
         return peers
     return replace(peers, ports=next((check.open_ports for check in checks if check.open_ports), ()))
+
+
+def _is_new_version(view: View, task: Task) -> bool:
+    """Return whether a running deployment introduces the task's spec. No earlier task has proved it."""
+    service = view.service(task.service_id)
+    release = safe_release_of(view, service) if service else None
+    if release is None or release.state != State.RUNNING or release.is_rollback:
+        return False
+    earlier = unpacked(release.specs).earlier.get(task.service_name)
+    return earlier is not None and replaces_tasks(earlier.task, task.spec)
 
 
 def _follows_crash(view: View, task: Task) -> bool:

@@ -59,6 +59,8 @@ _PROXIES = Software("a proxy", (6432, 26379), ("pgbouncer", "pgpool", "pgcat", "
 """They may have the port of a database, but have no data."""
 _OTHERS = Software("mail, SSH, DNS and the like", (21, 22, 25, 53, 110, 143, 389, 465, 587, 636, 993, 995, 1025, 2222))
 
+STATELESS_PORTS = frozenset({443, 8443, 3031, 8009, 9000, 50051, *_PROXIES.ports})
+"""HTTPS, uwsgi, AJP, FastCGI, gRPC and proxies. Any task can serve their clients, however long these stay connected."""
 EARLY_PORTS = frozenset(port for software in STORES for port in software.early_ports)
 NOT_HTTP = EARLY_PORTS | {port for software in (*STORES, _PROXIES, _OTHERS) for port in software.ports}
 FOLDER_VARIABLES = tuple(software.folder_variable for software in STORES if software.folder_variable)
@@ -79,6 +81,10 @@ def is_data_directory(path: str) -> bool:
 def software_of(image: str) -> Software | None:
     name = re.split("[:@]", image.rpartition("/")[2])[0]
     return next((software for software in (*STORES, _PROXIES) if name in software.images), None)
+
+
+def is_proxy(image: str) -> bool:
+    return software_of(image) is _PROXIES
 
 
 def is_store(image: str, ports: Collection[int]) -> bool:

@@ -1,5 +1,6 @@
 """A task, as the managers store it. Times are nanoseconds since the epoch; 0 means none."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from core.model.meta import Meta
@@ -54,6 +55,12 @@ class Peers:
 
     It is also false if this task replaces a crashed one.
     """
+    protocols: Mapping[int, str] = field(default_factory=dict)
+    """What other tasks have reported in `Readiness.protocols`. These ports are not asked again."""
+    is_probed: bool = False
+    """Whether another new task asks the running one for HTTP, so that this one must not."""
+    watches_connections: bool = False
+    """Whether the next update depends on this task's `Readiness.lasting_ports`."""
 
 
 @dataclass(frozen=True, slots=True)

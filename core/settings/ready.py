@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
+from enum import StrEnum
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
 
 from core import model
@@ -17,7 +18,15 @@ LABEL = "pyswarm.ready"
 START_PERIOD = "pyswarm.ready.start-period"
 OFF = "off"
 MAX_OPEN_PORTS = 20
-"""The most ports in `Readiness.open_ports`."""
+"""The most ports in each field of `Readiness`."""
+
+
+class Speaks(StrEnum):
+    """What a port's response to a request in HTTP/1.1 has shown."""
+
+    HTTP = "http"
+    HTTP_2 = "h2c"
+    OTHER = "other"
 
 
 def _ports(text: str) -> frozenset[int] | None:

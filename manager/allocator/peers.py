@@ -1,15 +1,26 @@
 """Tells a new task what the other tasks of its service have shown, for the check of its readiness."""
 
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from itertools import islice
 
 from core.levels import LEVEL_0_5
 from core.model import Peers, ReadyState, Task, TaskState
+from core.settings.ready import MAX_OPEN_PORTS, Speaks
 from core.settings.releases import State
 from core.settings.service import settings_of
 from manager.queries.handover import rivals_of
 from manager.queries.releases import safe_release_of, unpacked
-from manager.queries.tasks import counts_as_running, ended_by_itself, is_wanted, neighbours, newest, replaces_tasks
+from manager.queries.tasks import (
+    counts_as_running,
+    ended_by_itself,
+    is_live,
+    is_wanted,
+    neighbours,
+    newest,
+    replaces_tasks,
+)
+from manager.queries.update_order import depends_on_connections
 from manager.queries.waits import may_still_run
 from manager.state.store import View, slot_of
 from manager.state.store.level import level_of
@@ -41,10 +52,37 @@ def peers_of(view: View, task: Task) -> Peers | None:
     )
     if level_of(view) < LEVEL_0_5:
         return peers
-    peers = replace(peers, keeps_running=bool(staying) and not _follows_crash(view, task))
+    service = view.service(task.service_id)
+    peers = replace(
+        peers,
+        keeps_running=bool(staying) and not _follows_crash(view, task),
+        protocols=_known_protocols(staying, same),
+        is_probed=any(map(_may_probe, same)),
+        watches_connections=service is not None and depends_on_connections(view, service),
+    )
     if ports:
         return peers
     return replace(peers, ports=next((check.open_ports for check in checks if check.open_ports), ()))
+
+
+def _known_protocols(staying: Sequence[Task], same: Sequence[Task]) -> dict[int, str]:
+    """Return the HTTP ports of the tasks that stay, and all that the tasks with the same spec have found.
+
+    Each version asks the other ports once more, because a busy server may have missed the request.
+    """
+    known = {port: name for task in same for port, name in _protocols_of(task).items()}
+    known |= {port: name for task in staying for port, name in _protocols_of(task).items() if name == Speaks.HTTP}
+    return dict(islice(known.items(), MAX_OPEN_PORTS))
+
+
+def _protocols_of(task: Task) -> Mapping[int, str]:
+    return task.status.readiness.protocols if task.status.readiness else {}
+
+
+def _may_probe(task: Task) -> bool:
+    """Return whether the task has yet to report what the running task has responded."""
+    is_starting = is_live(task) and task.status.state < TaskState.RUNNING
+    return is_starting and task.peers is not None and task.peers.keeps_running and not task.peers.is_probed
 
 
 def _is_new_version(view: View, task: Task) -> bool:

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from core.known_software import is_store
+from core.known_software import is_proxy, is_store
 from core.levels import LEVEL_0_5, LEVEL_0_6
 from core.model import (
     Mount,
@@ -15,11 +15,12 @@ from core.model import (
     ServiceMode,
     ServiceSpec,
     Task,
+    TaskState,
     UpdateOrder,
 )
 from core.settings import volumes
 from core.settings.labels import STACK
-from core.settings.releases import ORDER_KEY, Action, Method
+from core.settings.releases import ORDER_KEY, Action, Method, State
 from core.settings.service import settings_of
 from manager.queries.bindings import absent_volume, exclusive_volumes
 from manager.queries.clients import listens, open_ports_of
@@ -27,7 +28,7 @@ from manager.queries.members import quorum_of
 from manager.queries.paths import is_only_place
 from manager.queries.releases import has_mark, member_of, safe_release_of, services_of
 from manager.queries.sidecars import is_sidecar, members_of, tasks_beside
-from manager.queries.tasks import replicas_of
+from manager.queries.tasks import is_live, replicas_of
 from manager.queries.unnamed import passes_to, unnamed_data_of
 from manager.queries.waits import is_irreplaceable
 from manager.state.store import Slot, View
@@ -81,7 +82,7 @@ def against_overlap(
     if _has_fixed_address(service.spec):
         yield _FIXED_ADDRESS
     yield from map(_one_writer, exclusive)
-    has_default_order = release is not None and service.spec.name in release.options.may_stop_first
+    has_default_order = _has_default_order(release, service)
     if has_default_order:
         yield from _own_state(view, service)
     if asks_to_start_first(view, service, is_rollback):
@@ -147,6 +148,37 @@ def _own_state(view: View, service: Service) -> Iterator[Obstacle]:
     if is_store(service.spec.task.container.image, ports):
         why = "it is a database or queue, and two tasks would have different data"
         yield Obstacle(why, ORDER_KEY, is_stateful=True)
+    elif _is_unknown_server(service) and (port := _lasting_port(view, service)):
+        why = (
+            f"clients stay connected to its port {port} without HTTP, and two tasks would separate old and new clients"
+        )
+        yield Obstacle(why, ORDER_KEY, f"If they share nothing in its memory, {_START_FIRST}", is_stateful=True)
+
+
+def depends_on_connections(view: View, service: Service) -> bool:
+    """Return whether the service may run twice unless its task reports lasting connections of another protocol."""
+    return _has_default_order(safe_release_of(view, service), service) and _is_unknown_server(service)
+
+
+def _has_default_order(release: Release | None, service: Service) -> bool:
+    return release is not None and service.spec.name in release.options.may_stop_first
+
+
+def _is_unknown_server(service: Service) -> bool:
+    """Return whether the service is a single server that neither its file nor our table describes."""
+    spec, settings = service.spec, settings_of(service.spec)
+    is_server = settings.updates.switch or (spec.update is not None and spec.update.order is UpdateOrder.START_FIRST)
+    is_single = spec.mode is ServiceMode.REPLICATED and replicas_of(service) == 1 and settings.autoscale is None
+    image = spec.task.container.image
+    is_known = settings.routes or settings.canary or is_proxy(image) or is_store(image, settings.ready.ports or ())
+    return is_server and is_single and not is_known
+
+
+def _lasting_port(view: View, service: Service) -> int:
+    """Return a port without HTTP on which clients stay connected to a running task; 0 if there is none."""
+    running = (task for task in view.tasks_of_service(service.id) if task.status.state is TaskState.RUNNING)
+    reports = (task.status.readiness for task in running if is_live(task) and task.status.readiness)
+    return min((port for report in reports for port in report.lasting_ports), default=0)
 
 
 def _unknown_clients(view: View, service: Service) -> Iterator[Obstacle]:
@@ -207,6 +239,8 @@ def planned_order(view: View, service: Service) -> UpdateOrder | None:
     has_begun = member.action == Action.KEEP or (service.release is not None and service.release.id == release.id)
     if stops_first and member.plan.lacks_room and has_begun:
         return UpdateOrder.STOP_FIRST  # a revert has no more room
+    if member.plan.is_stateful and release.state == State.REVERTING:
+        return UpdateOrder.STOP_FIRST  # the failed task may not have seen its clients yet
     if not has_mark(release, service) or release.cause is not None:
         return None
     return UpdateOrder.STOP_FIRST if stops_first else UpdateOrder.START_FIRST

@@ -341,13 +341,16 @@ class ContainerController:
         raise TaskError(self._observed.reason or f"{cause}, with exit code 0")
 
     async def _watch_ports(self) -> None:
-        """Report when a running task opens its port, so that the next tasks of its service wait for theirs."""
+        """Report what a running task's ports show, for the next tasks of its service and for the next plan."""
+
+        def report(found: Readiness) -> None:
+            self._observed = dataclasses.replace(self._observed, readiness=found)
+            self.on_readiness(found)
+
         check, known = self._readiness_check(), self._observed.readiness
-        if check is not None and known is not None and not check.is_settled(known):
+        if check is not None and known is not None:
             age = (time.time_ns() - self._task.status.started_at) / SECOND if self._task.status.started_at else 0.0
-            if (found := await check.watch(age)) is not None:
-                self._observed = dataclasses.replace(self._observed, readiness=found)
-                self.on_readiness(found)
+            await check.watch(known, age, report)
 
     async def _while_healthy(self, container: Container, *ends: "asyncio.Future[Any]") -> None:
         """Wait for the first of `ends`, or until the container is unhealthy. For a member, only report its health."""

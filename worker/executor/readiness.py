@@ -4,6 +4,9 @@ The label `pyswarm.ready` (`core/settings/ready.py`) makes `ContainerController.
 stays `starting`, and nothing else needs to know the check. The agent reports each result in `TaskStatus.readiness`.
 What it must know of the service's other tasks is in `Task.peers`, which the allocator writes. The client's defaults
 (`pyswarm/client/deployment/safe_defaults.py`) are outside the task's spec, so they replace no task.
+
+A request in HTTP can disturb a server of another protocol. So a port without a route is asked only if the response
+decides something, and at most once for each version: `Readiness.protocols` passes the result on to later tasks.
 """
 
 import asyncio
@@ -12,17 +15,19 @@ import socket
 import ssl
 import time
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import replace
 from http import HTTPStatus
 
 from core.errors import FailedPrecondition
-from core.known_software import EARLY_PORTS, NOT_HTTP
+from core.known_software import EARLY_PORTS, NOT_HTTP, STATELESS_PORTS
 from core.model import Peers, PublishMode, Readiness, ReadyState, Task
 from core.model.routes import Route
 from core.settings import ready
+from core.settings.ready import MAX_OPEN_PORTS, Speaks
 from core.settings.routes import H2C, HTTPS, OFF, task_path
 from core.settings.service import settings_of
+from worker.executor.lasting_connections import LASTING, LastingConnections, connections_of
 from worker.listeners import listeners_of
 from worker.network.namespace import call_inside
 
@@ -39,6 +44,8 @@ _OTHER_PORT_TIME = 10.0
 _LOST = (HTTPStatus.BAD_REQUEST, HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
 """A check that has succeeded must not get these. Other statuses may come from a new login."""
 _STATUS_LINE = re.compile(rb"HTTP/\d\.\d (\d{3})")
+_SETTINGS_FRAME = re.compile(rb"...\x04\x00{5}", re.DOTALL)
+"""The header of the first frame of a server in HTTP/2, such as one for gRPC."""
 
 
 class ReadinessCheck:
@@ -54,8 +61,9 @@ class ReadinessCheck:
         self._through_ingress = {*self._routes, *published}
         self._awaited = (ports - EARLY_PORTS) or ports or (frozenset(self._peers.ports) - EARLY_PORTS)
         """Without routes, the task must listen on one of these."""
-        self._peer_serves: dict[int, bool] = {}
-        """Whether the running task responds to HTTP with a status below 500, by port."""
+        reported = task.status.readiness or Readiness()  # to an earlier daemon
+        self._protocols = {**self._peers.protocols, **reported.protocols}
+        self._asked: set[int] = set()
         self.latest = Readiness(port=min(self._routes or self._awaited, default=0))
         self._other_port_since: float | None = None
 
@@ -75,26 +83,55 @@ class ReadinessCheck:
         finally:
             reporting.cancel()
 
-    async def watch(self, age: float) -> Readiness | None:
-        """Return once a running task has opened one of the ports, or any port if none is named.
-
-        `age` is the time (s) since the task's start. Return None after `WATCH_TIME`.
-        """
-        begin = time.monotonic() - age
-        while (age := time.monotonic() - begin) < WATCH_TIME:
-            if self.is_settled(found := await self.of_sockets()):
-                return found
-            await asyncio.sleep(_pause(age, _LONGEST_WATCH_PAUSE))
-        return None
-
-    def is_settled(self, found: Readiness) -> bool:
-        """Return whether `watch` has nothing more to find."""
-        return found.state is ReadyState.READY or (not self._ports and not EARLY_PORTS.issuperset(found.open_ports))
+    async def watch(self, known: Readiness, age: float, report: Callable[[Readiness], None]) -> None:
+        """Report what a running task shows beyond `known`. `age` is the time (s) since the task's start."""
+        self.latest = known
+        self._protocols |= known.protocols
+        if not self._is_settled(known) and (found := await self._first(self._is_settled, age)):
+            self._update(found, report)
+        if self._peers.watches_connections and self.latest.open_ports:
+            await self._watch_connections(report)
 
     async def of_sockets(self, port: int = 0) -> Readiness:
         """Return the readiness of `port`, or of any of the label's ports, without a connection."""
         sockets = await asyncio.to_thread(listeners_of, self._pid) or ()
-        return ready.of_sockets(self._task, sockets, [port] if port else self._awaited, self._through_ingress)
+        found = ready.of_sockets(self._task, sockets, [port] if port else self._awaited, self._through_ingress)
+        return self._with_protocols(found)
+
+    def _is_settled(self, found: Readiness) -> bool:
+        """Return whether the task has opened one of the ports, or any port if none is named."""
+        return found.state is ReadyState.READY or (not self._ports and not EARLY_PORTS.issuperset(found.open_ports))
+
+    async def _first(self, is_wanted: Callable[[Readiness], bool], age: float) -> Readiness | None:
+        """Return the first wanted state of the sockets; None if the task reaches the age `WATCH_TIME` before."""
+        begin = time.monotonic() - age
+        while (age := time.monotonic() - begin) < WATCH_TIME:
+            if is_wanted(found := await self.of_sockets()):
+                return found
+            await asyncio.sleep(_pause(age, _LONGEST_WATCH_PAUSE))
+        return None
+
+    async def _watch_connections(self, report: Callable[[Readiness], None]) -> None:
+        """Keep reporting the ports without HTTP on which clients stay connected."""
+        connections = LastingConnections(self.latest.lasting_ports, time.monotonic())
+        while True:
+            lasting = connections.ports(await asyncio.to_thread(connections_of, self._pid), time.monotonic())
+            ports = [port for port in lasting if port not in STATELESS_PORTS][:MAX_OPEN_PORTS]
+            for port in filter(self._may_ask, ports):
+                self._protocols[port] = Speaks.OTHER
+                self._update(self.latest, report)  # if the task crashes on the request, the next one sends none
+                await self._ask(self._own_address(port), port, _PEER_TIMEOUT)
+            others = tuple(port for port in ports if self._protocols.get(port, Speaks.OTHER) == Speaks.OTHER)
+            self._update(replace(self.latest, lasting_ports=others), report)
+            await asyncio.sleep(LASTING)
+
+    def _update(self, found: Readiness, report: Callable[[Readiness], None]) -> None:
+        if (found := self._with_protocols(found)) != self.latest:
+            self.latest = found
+            report(found)
+
+    def _with_protocols(self, found: Readiness) -> Readiness:
+        return replace(found, protocols=dict(self._protocols))
 
     async def _keep_reporting(self, report: Callable[[Readiness], None]) -> None:
         reported, pause = None, _FIRST_REPORT
@@ -113,14 +150,17 @@ class ReadinessCheck:
         return found
 
     async def _check_ports(self) -> Readiness:
-        """Check that the task listens, and that it responds to HTTP on each port on which the running task does."""
+        """Check that the task listens, and that it responds to HTTP on each port on which another task does."""
         found = await self.of_sockets()
         if found.state is not ReadyState.READY:
             return self._with_moved_port(found)
         for port in sorted(self._awaited.intersection(found.open_ports)):
-            route = Route(host="localhost", port=port, tls=OFF)
-            if await self._does_peer_serve(route):
-                response = await self._check_response(route, replace(found, port=port))
+            # Stop-first services, such as databases, have no task that keeps running.
+            if self._peers.keeps_running and not self._peers.is_probed and self._may_ask(port):
+                await self._ask(self._peers.address, port, _PROBE_TIMEOUT)
+                found = self._with_protocols(found)
+            if self._protocols.get(port) == Speaks.HTTP:
+                response = await self._check_response(_plain_route(port), replace(found, port=port))
                 if response.state is not ReadyState.READY:
                     return response
         return found
@@ -134,14 +174,21 @@ class ReadinessCheck:
             return found
         return replace(found, state=ReadyState.READY, port=found.open_ports[0], address="")
 
-    async def _does_peer_serve(self, route: Route) -> bool:
-        """Ask the running task once. Stop-first services, such as databases, have no such task."""
-        if not self._peers.keeps_running or route.port in NOT_HTTP:
-            return False
-        if route.port not in self._peer_serves:
-            status = await self._status(self._peers.address, route, _PROBE_TIMEOUT)
-            self._peer_serves[route.port] = status is not None and status < HTTPStatus.INTERNAL_SERVER_ERROR
-        return self._peer_serves[route.port]
+    def _may_ask(self, port: int) -> bool:
+        is_known = port in NOT_HTTP or port in self._protocols or port in self._asked
+        return not is_known and len(self._protocols) < MAX_OPEN_PORTS
+
+    async def _ask(self, address: str, port: int, timeout: float) -> None:
+        """Send one request, and note the port's protocol. A port that accepts no connection has shown none."""
+        self._asked.add(port)
+        route = _plain_route(port)
+        with suppress(OSError, FailedPrecondition, asyncio.IncompleteReadError):
+            async with asyncio.timeout(timeout):
+                reader, writer = await self._connect(address, route, route.host)
+                self._protocols[port] = Speaks.OTHER
+                with closing(writer):
+                    writer.write(_http_request("HEAD", route, route.host))
+                    self._protocols[port] = _protocol_of(await reader.readexactly(len("HTTP/1.1 ")))
 
     async def _check_route(self, route: Route) -> Readiness:
         found = await self.of_sockets(route.port)
@@ -210,6 +257,17 @@ class ReadinessCheck:
                 context = _without_verification()
                 return await asyncio.open_connection(sock=sock.dup(), ssl=context, server_hostname=host)
             return await asyncio.open_connection(sock=sock.dup())
+
+
+def _plain_route(port: int) -> Route:
+    return Route(host="localhost", port=port, tls=OFF)
+
+
+def _protocol_of(start: bytes) -> Speaks:
+    """Return the protocol of a response by its first nine bytes."""
+    if start.startswith(b"HTTP/"):
+        return Speaks.HTTP
+    return Speaks.HTTP_2 if _SETTINGS_FRAME.match(start) else Speaks.OTHER
 
 
 def _http_request(method: str, route: Route, host: str) -> bytes:

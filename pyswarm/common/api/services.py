@@ -132,6 +132,7 @@ class Readiness(TypedDict, total=False):
     Address: str
     Status: int
     OpenPorts: list[int]
+    LastingPorts: list[int]
 
 
 class TaskStatus(TypedDict):

@@ -73,7 +73,11 @@ def _show_status(task: Task) -> api.TaskStatus:
 
 def _show_readiness(found: Readiness) -> api.Readiness:
     data: api.Readiness = omit_zero(
-        Port=found.port, Address=found.address, Status=found.http_status, OpenPorts=list(found.open_ports)
+        Port=found.port,
+        Address=found.address,
+        Status=found.http_status,
+        OpenPorts=list(found.open_ports),
+        LastingPorts=list(found.lasting_ports),
     )
     return {"State": found.state.name.lower().replace("_", "-"), **data}
 

@@ -2905,16 +2905,21 @@ class Readiness(_message.Message):
     OPEN_PORTS_FIELD_NUMBER: _builtins.int
     PROTOCOLS_FIELD_NUMBER: _builtins.int
     LASTING_PORTS_FIELD_NUMBER: _builtins.int
+    UDP_PORTS_FIELD_NUMBER: _builtins.int
+    IS_UDP_FIELD_NUMBER: _builtins.int
     state: _builtins.int
     port: _builtins.int
     address: _builtins.str
     http_status: _builtins.int
+    is_udp: _builtins.bool
     @_builtins.property
     def open_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
     @_builtins.property
     def protocols(self) -> _containers.ScalarMap[_builtins.int, _builtins.str]: ...
     @_builtins.property
     def lasting_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
+    @_builtins.property
+    def udp_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
     def __init__(
         self,
         *,
@@ -2925,10 +2930,12 @@ class Readiness(_message.Message):
         open_ports: _abc.Iterable[_builtins.int] | None = ...,
         protocols: _abc.Mapping[_builtins.int, _builtins.str] | None = ...,
         lasting_ports: _abc.Iterable[_builtins.int] | None = ...,
+        udp_ports: _abc.Iterable[_builtins.int] | None = ...,
+        is_udp: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "http_status", b"http_status", "lasting_ports", b"lasting_ports", "open_ports", b"open_ports", "port", b"port", "protocols", b"protocols", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "http_status", b"http_status", "is_udp", b"is_udp", "lasting_ports", b"lasting_ports", "open_ports", b"open_ports", "port", b"port", "protocols", b"protocols", "state", b"state", "udp_ports", b"udp_ports"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3033,6 +3040,7 @@ class Peers(_message.Message):
     PROTOCOLS_FIELD_NUMBER: _builtins.int
     IS_PROBED_FIELD_NUMBER: _builtins.int
     WATCHES_CONNECTIONS_FIELD_NUMBER: _builtins.int
+    UDP_PORTS_FIELD_NUMBER: _builtins.int
     listen: _builtins.bool
     address: _builtins.str
     has_run: _builtins.bool
@@ -3043,6 +3051,8 @@ class Peers(_message.Message):
     def ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
     @_builtins.property
     def protocols(self) -> _containers.ScalarMap[_builtins.int, _builtins.str]: ...
+    @_builtins.property
+    def udp_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
     def __init__(
         self,
         *,
@@ -3054,10 +3064,11 @@ class Peers(_message.Message):
         protocols: _abc.Mapping[_builtins.int, _builtins.str] | None = ...,
         is_probed: _builtins.bool = ...,
         watches_connections: _builtins.bool = ...,
+        udp_ports: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "has_run", b"has_run", "is_probed", b"is_probed", "keeps_running", b"keeps_running", "listen", b"listen", "ports", b"ports", "protocols", b"protocols", "watches_connections", b"watches_connections"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "has_run", b"has_run", "is_probed", b"is_probed", "keeps_running", b"keeps_running", "listen", b"listen", "ports", b"ports", "protocols", b"protocols", "udp_ports", b"udp_ports", "watches_connections", b"watches_connections"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

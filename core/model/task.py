@@ -61,6 +61,8 @@ class Peers:
     """Whether another new task asks the running one for HTTP, so that this one must not."""
     watches_connections: bool = False
     """Whether the next update depends on this task's `Readiness.lasting_ports`."""
+    udp_ports: tuple[int, ...] = ()
+    """The UDP ports that other tasks had opened. The task must open those of them that it publishes."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -103,9 +103,16 @@ def of_sockets(
     return replace(found, port=ports[0] if ports else 0)
 
 
+def udp_targets(ports: Iterable[model.PortConfig]) -> frozenset[int]:
+    """Return the ports in a task to which published UDP ports lead."""
+    return frozenset(port.target_port for port in ports if port.protocol is model.Protocol.UDP)
+
+
 def reason(readiness: model.Readiness) -> str:
     """Return why a task is not ready, such as `it does not listen on port 8000`."""
-    port, others = readiness.port, ", ".join(map(str, readiness.open_ports))
+    port, others = str(readiness.port), ", ".join(map(str, readiness.open_ports))
+    if readiness.is_udp:
+        port = f"{port}/udp"
     match readiness.state:
         case model.ReadyState.WRONG_ADDRESS:
             return f"it listens on port {port} only at {readiness.address}, where clients do not arrive"

@@ -58,6 +58,7 @@ def peers_of(view: View, task: Task) -> Peers | None:
         keeps_running=bool(staying) and not _follows_crash(view, task),
         protocols=_known_protocols(staying, same),
         is_probed=any(map(_may_probe, same)),
+        udp_ports=_udp_ports(running if peers.has_run else others),
         watches_connections=service is not None and depends_on_connections(view, service),
     )
     if ports:
@@ -77,6 +78,12 @@ def _known_protocols(staying: Sequence[Task], same: Sequence[Task]) -> dict[int,
 
 def _protocols_of(task: Task) -> Mapping[int, str]:
     return task.status.readiness.protocols if task.status.readiness else {}
+
+
+def _udp_ports(tasks: Sequence[Task]) -> tuple[int, ...]:
+    """Return the open UDP ports of the newest task with any. That task may have ended in a failed update."""
+    task = newest(task for task in tasks if task.status.readiness and task.status.readiness.udp_ports)
+    return task.status.readiness.udp_ports if task and task.status.readiness else ()
 
 
 def _may_probe(task: Task) -> bool:

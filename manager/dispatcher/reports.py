@@ -92,7 +92,8 @@ def _checked(status: TaskStatus) -> TaskStatus:
     if status.container is not None and _bytes(status.container.stop_signal) > _MAX_NAME:
         status = replace(status, container=replace(status.container, stop_signal=""))
     if (readiness := status.readiness) is not None:
-        if max(map(len, (readiness.open_ports, readiness.protocols, readiness.lasting_ports))) > MAX_OPEN_PORTS:
+        ports = (readiness.open_ports, readiness.protocols, readiness.lasting_ports, readiness.udp_ports)
+        if max(map(len, ports)) > MAX_OPEN_PORTS:
             raise InvalidArgument("a status has too many open ports")
         if any(_bytes(name) > _MAX_NAME for name in readiness.protocols.values()):
             raise InvalidArgument("the name of a port's protocol is too long")

@@ -8,6 +8,7 @@ from core.levels import LEVEL_0_5, LEVEL_0_6
 from core.model import (
     Mount,
     MountType,
+    PortConfig,
     PublishMode,
     Release,
     RunOptions,
@@ -20,6 +21,7 @@ from core.model import (
 )
 from core.settings import volumes
 from core.settings.labels import STACK
+from core.settings.ready import udp_targets
 from core.settings.releases import ORDER_KEY, Action, Method, State
 from core.settings.service import settings_of
 from manager.queries.bindings import absent_volume, exclusive_volumes
@@ -190,6 +192,10 @@ def _unknown_clients(view: View, service: Service) -> Iterator[Obstacle]:
     opened = list(open_ports_of(view, service))
     if ports or (opened and _has_dependents(view, service)):
         return
+    if udp_targets(_published(service.spec)):
+        why = "it names only UDP ports, which do not show whether its clients depend on one task"
+        yield Obstacle(why, ORDER_KEY, f"If two of its tasks may run at the same time, {_START_FIRST}")
+        return
     remedy = f"add `expose: {opened}`" if opened else "name its port under `expose`"
     advice = f"If two of its tasks may run at the same time, {remedy}"
     yield Obstacle("it names no port, so it may be a worker that must not run twice", "expose", advice)
@@ -202,7 +208,11 @@ def _has_dependents(view: View, service: Service) -> bool:
 
 
 def has_host_port(spec: ServiceSpec) -> bool:
-    return spec.endpoint is not None and any(port.publish_mode is PublishMode.HOST for port in spec.endpoint.ports)
+    return any(port.publish_mode is PublishMode.HOST for port in _published(spec))
+
+
+def _published(spec: ServiceSpec) -> Sequence[PortConfig]:
+    return spec.endpoint.ports if spec.endpoint else ()
 
 
 def _has_fixed_address(spec: ServiceSpec) -> bool:

@@ -321,11 +321,11 @@ class ContainerController:
         ports, container = settings_of(self._task.spec).ready.ports, self._observed.container
         if ports is None or container is None or self._task.job_iteration is not None:
             return None
-        return ReadinessCheck(self._task, container.pid, ports)
+        return ReadinessCheck(self._task, container.pid, ports, self._has_health_check)
 
     async def _wait_until_ready(self, container: Container, check: ReadinessCheck) -> None:
         """Wait if the task must. Raise TaskError if it ends first, also with 0: it must not replace an old task."""
-        if self._has_health_check or not check.holds_task:
+        if not check.holds_task:
             self._observed = dataclasses.replace(self._observed, readiness=await check.of_sockets())
             return None
         checking = asyncio.create_task(check.until_ready(self.on_readiness))

@@ -21,7 +21,7 @@ from http import HTTPStatus
 
 from core.errors import FailedPrecondition
 from core.known_software import EARLY_PORTS, NOT_HTTP, STATELESS_PORTS
-from core.model import Peers, PublishMode, Readiness, ReadyState, Task
+from core.model import Peers, Protocol, PublishMode, Readiness, ReadyState, Task
 from core.model.routes import Route
 from core.settings import ready
 from core.settings.ready import MAX_OPEN_PORTS, Speaks
@@ -51,7 +51,7 @@ _SETTINGS_FRAME = re.compile(rb"...\x04\x00{5}", re.DOTALL)
 class ReadinessCheck:
     """The check of one task. `pid` is a process in the task's network."""
 
-    def __init__(self, task: Task, pid: int, ports: frozenset[int]) -> None:
+    def __init__(self, task: Task, pid: int, ports: frozenset[int], has_health_check: bool = False) -> None:
         self._task, self._pid, self._ports = task, pid, ports
         self._peers = task.peers or Peers()
         routes = sorted(settings_of(task.spec).routes, key=lambda route: (bool(route.check), -len(route.path)))
@@ -61,22 +61,32 @@ class ReadinessCheck:
         self._through_ingress = {*self._routes, *published}
         self._awaited = (ports - EARLY_PORTS) or ports or (frozenset(self._peers.ports) - EARLY_PORTS)
         """Without routes, the task must listen on one of these."""
+        # A port without a route may be unused, unless another task has opened it.
+        is_used = self._routes or (self._peers.listen if ports else self._awaited)
+        self._awaits_tcp = bool(is_used) and not has_health_check
+        udp_ports = ready.udp_targets(task.ports)
+        self._udp_ports = udp_ports if len(udp_ports) <= MAX_OPEN_PORTS else frozenset()
+        """The published ones. A media server opens those of a large range only during calls."""
+        self._awaited_udp = sorted(self._udp_ports.intersection(self._peers.udp_ports))
         reported = task.status.readiness or Readiness()  # to an earlier daemon
         self._protocols = {**self._peers.protocols, **reported.protocols}
         self._asked: set[int] = set()
-        self.latest = Readiness(port=min(self._routes or self._awaited, default=0))
+        self.latest = Readiness(port=min(self._routes or self._awaited or self._awaited_udp, default=0))
         self._other_port_since: float | None = None
 
     @property
     def holds_task(self) -> bool:
-        """Whether the task must wait. A port without a route may be unused, unless another task has opened it."""
-        return bool(self._routes or (self._peers.listen if self._ports else self._awaited))
+        """Whether the task must wait."""
+        return self._awaits_tcp or bool(self._awaited_udp)
 
     async def until_ready(self, report: Callable[[Readiness], None]) -> None:
         """Return when the task is ready. Meanwhile, call `report` when the reason has changed."""
         begin, reporting = time.monotonic(), asyncio.create_task(self._keep_reporting(report))
         try:
-            while (found := await self._check()).state is not ReadyState.READY:
+            while missing := await self._closed_udp_port():
+                self.latest = missing
+                await asyncio.sleep(_pause(time.monotonic() - begin, _LONGEST_PAUSE))
+            while (found := await self._check()).state is not ReadyState.READY and self._awaits_tcp:
                 self.latest = found
                 await asyncio.sleep(_pause(time.monotonic() - begin, _LONGEST_PAUSE))
             self.latest = found
@@ -87,16 +97,42 @@ class ReadinessCheck:
         """Report what a running task shows beyond `known`. `age` is the time (s) since the task's start."""
         self.latest = known
         self._protocols |= known.protocols
-        if not self._is_settled(known) and (found := await self._first(self._is_settled, age)):
-            self._update(found, report)
-        if self._peers.watches_connections and self.latest.open_ports:
-            await self._watch_connections(report)
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._watch_tcp(age, report))
+            group.create_task(self._watch_udp(age, report))
 
     async def of_sockets(self, port: int = 0) -> Readiness:
         """Return the readiness of `port`, or of any of the label's ports, without a connection."""
         sockets = await asyncio.to_thread(listeners_of, self._pid) or ()
         found = ready.of_sockets(self._task, sockets, [port] if port else self._awaited, self._through_ingress)
-        return self._with_protocols(found)
+        udp_ports = [port for port, state in (await self._udp_states()).items() if state.state is ReadyState.READY]
+        return self._with_protocols(replace(found, udp_ports=tuple(udp_ports)))
+
+    async def _udp_states(self) -> dict[int, Readiness]:
+        """Return the readiness of each published UDP port."""
+        if not self._udp_ports:
+            return {}
+        sockets = await asyncio.to_thread(listeners_of, self._pid, Protocol.UDP) or ()
+        ports = sorted(self._udp_ports)
+        return {port: ready.of_sockets(self._task, sockets, [port], self._through_ingress) for port in ports}
+
+    async def _closed_udp_port(self) -> Readiness | None:
+        """Return the state of a UDP port that another task had opened, and this one has not."""
+        states = await self._udp_states()
+        closed = (states[port] for port in self._awaited_udp if states[port].state is not ReadyState.READY)
+        return next((replace(state, open_ports=(), is_udp=True) for state in closed), None)
+
+    async def _watch_tcp(self, age: float, report: Callable[[Readiness], None]) -> None:
+        if not self._is_settled(self.latest) and (found := await self._first(self._is_settled, age)):
+            self._update(replace(found, udp_ports=self.latest.udp_ports or found.udp_ports), report)
+        if self._peers.watches_connections and self.latest.open_ports:
+            await self._watch_connections(report)
+
+    async def _watch_udp(self, age: float, report: Callable[[Readiness], None]) -> None:
+        if not self._udp_ports or self.latest.udp_ports:
+            return
+        if found := await self._first(lambda found: bool(found.udp_ports), age):
+            self._update(replace(self.latest, udp_ports=found.udp_ports), report)
 
     def _is_settled(self, found: Readiness) -> bool:
         """Return whether the task has opened one of the ports, or any port if none is named."""
@@ -142,6 +178,8 @@ class ReadinessCheck:
                 pause = min(pause * 1.5, _LONGEST_REPORT_PAUSE)
 
     async def _check(self) -> Readiness:
+        if not self._awaits_tcp:
+            return await self.of_sockets()
         if not self._routes:
             return await self._check_ports()
         for route in self._routes.values():

@@ -133,6 +133,8 @@ class Readiness(TypedDict, total=False):
     Status: int
     OpenPorts: list[int]
     LastingPorts: list[int]
+    UDPPorts: list[int]
+    IsUDP: bool
 
 
 class TaskStatus(TypedDict):

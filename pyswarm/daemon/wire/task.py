@@ -78,6 +78,8 @@ def _show_readiness(found: Readiness) -> api.Readiness:
         Status=found.http_status,
         OpenPorts=list(found.open_ports),
         LastingPorts=list(found.lasting_ports),
+        UDPPorts=list(found.udp_ports),
+        IsUDP=found.is_udp,
     )
     return {"State": found.state.name.lower().replace("_", "-"), **data}
 

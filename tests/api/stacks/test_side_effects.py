@@ -158,6 +158,11 @@ async def test_announcement_has_all_lines_that_avoid_the_outage(stack, cluster: 
             "web: {image: 'web:2', ports: ['8080:80'], deploy: {labels: {pyswarm.ready: 'off'}}}",
             "! shop_web is down while it restarts: its readiness is not checked",
         ),
+        (
+            "dns: {image: 'dns:1', ports: ['5353:53/udp']}",
+            "dns: {image: 'dns:2', ports: ['5353:53/udp']}",
+            "! shop_dns is down while it restarts: it names only UDP ports",
+        ),
     ],
 )
 @pytest.mark.parametrize("level", [LEVEL, LEVEL_0_6], ids=["by the leader", "by the client"])

@@ -1,5 +1,6 @@
 """Updates of services that start slowly or use their ports in unusual ways. The files have no health check."""
 
+import socket
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -119,6 +120,51 @@ def test_server_error_is_ready_only_while_the_old_task_responds_with_one(shop: S
     assert "status 500" in shop.deploy({"web": web("2", failing, deploy=QUICK_END)}, "--timeout=30s", exit_code=1)
     shop.deploy({"web": web("3", failing, deploy={"labels": {"pyswarm.ready": "off"}, **QUICK_END})})
     shop.deploy({"web": web("4", failing, deploy=QUICK_END)})
+
+
+def readiness_of(shop: Shop, service: str) -> dict[str, Any]:
+    (task,) = shop.cluster.running(f"shop_{service}")
+    return task["Status"]["Readiness"]
+
+
+@pytest.mark.parametrize("node", ["m1", "w1"])
+def test_broker_with_a_subscriber_stops_first_and_a_web_server_with_one_switches(shop: Shop, node: str) -> None:
+    def services(version: str) -> dict[str, Any]:
+        keys = {"environment": {"VERSION": version}, "init": True, "deploy": on(node) | QUICK_END}
+        broker = script("exec nc -ll -p 1884 -e sh -c 'head -1 >&2; sleep 600'", ports=["8093:1884"], **keys)
+        return {"broker": broker, "web": script(SERVE, ports=["8094:80"], **keys)}
+
+    shop.deploy(services("1"))
+    address = shop.cluster.host("m1").address
+    for name in ("broker", "web"):
+        shop.wait_until_open(name)
+    with socket.create_connection((address, 8094)), socket.create_connection((address, 8093)):
+        wait_for("the subscriber is reported", lambda: readiness_of(shop, "broker").get("LastingPorts"))
+        assert shop.cluster.pyswarm("m1", "service", "logs", "shop_broker").count("HEAD") == 1
+        output = shop.deploy(services("2"))
+    assert "! shop_broker is down while it restarts: clients stay connected to its port 1884 without HTTP" in output
+    assert "shop_web: switch" in output
+
+
+def test_release_fails_if_a_published_udp_port_stays_closed(shop: Shop) -> None:
+    def server(version: str, command: str = "udhcpd -f /conf") -> dict[str, Any]:
+        text = f"printf 'interface lo\\nlease_file /leases\\n' > /conf; exec {command}"
+        return {"dhcp": script(text, environment={"VERSION": version}, ports=["6791:67/udp"], deploy=QUICK_END)}
+
+    shop.deploy(server("1"))
+    wait_for("the port is reported", lambda: readiness_of(shop, "dhcp").get("UDPPorts"))
+    assert "it names only UDP ports" in shop.deploy(server("2"))
+    assert "does not listen on port 67/udp" in shop.deploy(server("3", "sleep 600"), "--timeout=15s", exit_code=1)
+    assert shop.releases()[0]["State"] == "reverted"
+
+
+def test_check_holds_a_task_also_after_a_reverted_attempt(shop: Shop) -> None:
+    deploy = {"update_config": {"order": "stop-first", "monitor": "1s"}}
+    shop.deploy({"web": web("1", deploy=deploy)})
+    loading = web("2", cgi("echo Status: 503 X; echo"), deploy=deploy)
+    unchecked = loading | {"x-routes": [{"host": "shop.test", "port": 80, "check": "/missing"}]}
+    shop.deploy({"web": unchecked, "other": script("exit 1")}, "--timeout=15s", exit_code=1)
+    assert "status 503" in shop.deploy({"web": loading}, "--timeout=15s", exit_code=1)
 
 
 @pytest.mark.parametrize("node", ["m1", "w1"])

@@ -5,7 +5,7 @@ from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
 
 from core.clock import MILLISECOND, SECOND
-from core.model import HealthCheck, Peers, Readiness, ReadyState, Task, TaskState, TaskStatus
+from core.model import HealthCheck, Peers, PortConfig, Protocol, Readiness, ReadyState, Task, TaskState, TaskStatus
 from tests.support.contract.cases import case
 from tests.support.servers.engine_node import SLEEP, Node, make_task
 from tests.support.waiting import eventually
@@ -89,6 +89,17 @@ async def first_task_without_a_route_runs_at_once_and_reports_its_port_later(nod
     await run_in(node, task, f"{LISTEN} 80")
     later = await reported(node, task, ReadyState.READY)
     assert (later.state, later.err, later.started_at) == (TaskState.RUNNING, "", status.started_at)
+
+
+@case
+async def task_waits_only_for_the_published_udp_ports_that_another_task_had_opened(node: Node) -> None:
+    ports = tuple(PortConfig(protocol=Protocol.UDP, target_port=port) for port in (67, 443))
+    task = replace(server({"pyswarm.ready": ""}, Peers(udp_ports=(53, 67))), ports=ports)
+    node.worker.update([task], [])
+    status = await reported(node, task, ReadyState.NOT_LISTENING)
+    assert (status.state, status.err) == (TaskState.STARTING, "not ready: it does not listen on port 67/udp")
+    await run_in(node, task, "printf 'interface lo\\nlease_file /leases\\n' > /conf; touch /leases; udhcpd /conf")
+    assert (await node.until(task, TaskState.RUNNING)).readiness.udp_ports == (67,)
 
 
 @case

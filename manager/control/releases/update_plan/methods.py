@@ -101,7 +101,7 @@ def _by_update_settings(change: GroupChange) -> Iterator[_Rule]:
     if updates.SWITCH in spec.labels:
         yield _Rule("its label turns the switch off", updates.SWITCH)
     if not settings_of(spec).ready.ports:
-        yield _Rule("it names no port whose clients could switch", "expose")
+        yield _Rule("it names no TCP port whose clients could switch", "expose")
     yield _Rule("its file sets a parallelism or a delay", "deploy.update_config")
 
 

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from core.model import Task, TaskState
-from core.settings import updates
+from core.model import EndpointSpec, PortConfig, Protocol, Task, TaskState
+from core.settings import ready, updates
 from core.settings.ready import Speaks
 from core.settings.releases import ORDER_KEY, Method, State
 from manager.control.releases.steps import cancel_release
@@ -83,6 +83,21 @@ def test_one_task_of_each_version_asks_for_http_and_only_http_is_remembered_for_
     assert [task.peers.protocols for task in starting(2, 4)] == [{PORT: Speaks.HTTP, 7000: Speaks.OTHER}]
     site.finish(3)
     assert [task.peers.protocols for task in starting(3, 4)] == [{PORT: Speaks.HTTP}] * 4
+
+
+def test_new_versions_must_open_the_udp_port_also_after_one_that_has_not():
+    def version(number: int):
+        spec = app("dns", f"dns:{number}", update=ONE_AT_A_TIME, labels={ready.LABEL: "", updates.SWITCH: "false"})
+        return replace(spec, endpoint=EndpointSpec(ports=(PortConfig("", Protocol.UDP, 53, 5353),)))
+
+    site = Site()
+    site.deploy(version(1))
+    first = newest_task(site)
+    for number in (2, 3):
+        report(site, first, udp_ports=(53,))
+        plan = site.send(version(number)).release.services[0].plan
+        site.run(5)
+        assert ("only UDP ports" in plan.why, plan.key, newest_task(site).peers.udp_ports) == (True, ORDER_KEY, (53,))
 
 
 def test_server_error_is_usual_only_for_a_version_that_a_release_has_kept():

@@ -12,7 +12,7 @@ from core.model import Expiry, Image, Release, ReleasedService, ReleaseSpecs, Se
 from core.settings.defaults import without_defaults
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, Action, State
-from core.settings.service import with_kept_replicas
+from core.settings.service import settings_of, with_kept_replicas
 from manager.queries.bindings import present
 from manager.queries.cluster_time import deletion_time
 from manager.state.store import View
@@ -267,11 +267,19 @@ def target_of(release: Release, member: ReleasedService, service: Service | None
 
 
 def safe_release_of(view: View, service: Service) -> Release | None:
-    """Return the newest release of the service's stack, if its policy is `safe` and a release has set the spec."""
-    if service.release is None:
+    """Return the newest release of the service's stack if the service is under the policy `safe`, or else None.
+
+    `service update` removes the release's mark, but keeps the policy's labels. `docker stack deploy` removes both.
+    Jobs and migrations have no such labels, so they stay under the policy.
+    """
+    stack = service.spec.labels.get(STACK)
+    release = newest_release(view, stack) if stack else None
+    if release is None or release.watch is None:
         return None
-    release = newest_release(view, service.spec.labels.get(STACK, ""))
-    return release if release is not None and release.watch is not None else None
+    if service.release is not None or settings_of(service.spec).has_safe_defaults:
+        return release
+    released = unpacked(release.specs).wanted.get(service.spec.name)
+    return release if released is not None and not settings_of(released).has_safe_defaults else None
 
 
 def is_being_released(view: View, service: Service) -> bool:

@@ -17,7 +17,7 @@ def awaits_proof(view: View, task: Task) -> bool:
     if service is None or service.spec.mode.is_job:
         return False
     release = safe_release_of(view, service)
-    if release is None:
+    if release is None or service.release is None:
         return _is_updated_by_hand(view, service) and task.spec == service.spec.task
     if release.state != State.RUNNING or is_past_watch(release):
         return False

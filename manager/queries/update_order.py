@@ -28,7 +28,7 @@ from manager.queries.bindings import absent_volume, exclusive_volumes
 from manager.queries.clients import listens, open_ports_of
 from manager.queries.members import quorum_of
 from manager.queries.paths import is_only_place
-from manager.queries.releases import has_mark, member_of, safe_release_of, services_of
+from manager.queries.releases import has_mark, member_of, safe_release_of, services_of, unpacked
 from manager.queries.sidecars import is_sidecar, members_of, tasks_beside
 from manager.queries.tasks import is_live, replicas_of
 from manager.queries.unnamed import passes_to, unnamed_data_of
@@ -163,13 +163,23 @@ def depends_on_connections(view: View, service: Service) -> bool:
 
 
 def _has_default_order(release: Release | None, service: Service) -> bool:
-    return release is not None and service.spec.name in release.options.may_stop_first
+    """Return whether neither the service's file nor a later `service update` has given it an order."""
+    if release is None or service.spec.name not in release.options.may_stop_first:
+        return False
+    if service.release is not None:
+        return True
+    released = unpacked(release.specs).wanted.get(service.spec.name, service.spec)
+    return _order_of(released) is _order_of(service.spec)
+
+
+def _order_of(spec: ServiceSpec) -> UpdateOrder:
+    return spec.update.order if spec.update else UpdateOrder.STOP_FIRST
 
 
 def _is_unknown_server(service: Service) -> bool:
     """Return whether the service is a single server that neither its file nor our table describes."""
     spec, settings = service.spec, settings_of(service.spec)
-    is_server = settings.updates.switch or (spec.update is not None and spec.update.order is UpdateOrder.START_FIRST)
+    is_server = settings.updates.switch or _order_of(spec) is UpdateOrder.START_FIRST
     is_single = spec.mode is ServiceMode.REPLICATED and replicas_of(service) == 1 and settings.autoscale is None
     image = spec.task.container.image
     is_known = settings.routes or settings.canary or is_proxy(image) or is_store(image, settings.ready.ports or ())

@@ -352,7 +352,9 @@ def test_release_past_its_watch_cannot_be_cancelled_and_counts_as_a_success(site
 
 
 def test_stop_does_not_wait_for_requests_while_the_next_task_waits_for_it(site: Site):
+    site.keeps_running = set(site.serving("web"))
     site.update(site.named("web").id, web("web:2", update=UpdateConfig()))
+    site.run(2)  # the next task gets prepared
     (stopping,) = (task for task in site.tasks(site.named("web").id) if task.desired_state is TaskState.SHUTDOWN)
     assert drain_timeout_of(site.store, stopping) == 0
 

@@ -321,3 +321,5 @@ class ReleaseResult:
     """The announcements of restarts that clients will notice, by the services' names. Only a dry run has them."""
     gaps: tuple[str, ...] = ()
     """The same for routes, ports and networks that change their services."""
+    repeated_outages: Mapping[str, str] = field(default_factory=dict)
+    """The `outages` that the services' last updates had too, without the advice."""

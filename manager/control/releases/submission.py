@@ -37,7 +37,7 @@ from manager.control.releases.one_shots import busy_one_shots, halt_one_shots
 from manager.control.releases.planning import about_service, plan_release
 from manager.control.releases.renames import check_handovers
 from manager.control.releases.steps import finish_early, send
-from manager.control.releases.update_plan.outages import gaps_of, outages_of
+from manager.control.releases.update_plan.outages import with_announcements
 from manager.control.superseding import note_unchanged, set_expiry, supersede
 from manager.control.validation import validate_network_spec, validate_secret_or_config_spec
 from manager.images.catalog import find_image
@@ -85,7 +85,7 @@ def check_release(
     release = result.release
     if release is not None and result.outcome == Outcome.CREATED:
         if release.watch is not None:
-            result = replace(result, outages=outages_of(tx, release), gaps=gaps_of(tx, release))
+            result = with_announcements(tx, release, result)
         if release.backups:
             advance_backups(tx, release, ids, now)
         try:

@@ -49,12 +49,13 @@ async def test_outages_of_restarted_services_are_announced_with_advice(stack, cl
     assert db.startswith("! shop_db is down while it restarts: volume shop_data allows one writer")
     for command in ("plan", "deploy"):
         assert sorted(outages(await stack(command, SHOP.replace("%s", "2")))) == [
-            "! shop.test is down while shop_web restarts: volume shop_media allows one writer. If two tasks may write "
-            "to it, label it pyswarm.volume.sharing=all (never a database's volume)",
             "! shop_api is down while it restarts: it names no port, so it may be a worker that must not run twice. "
             "If two of its tasks may run at the same time, add `expose: [9000]`",
             "! shop_cache is down while it restarts: it is a database or queue, and two tasks would have different "
             "data",
+            "! shop_web is down while it restarts, and requests to shop.test wait for up to 30s: volume shop_media "
+            "allows one writer. If two tasks may write to it, label it pyswarm.volume.sharing=all (never a database's "
+            "volume)",
         ]
 
 

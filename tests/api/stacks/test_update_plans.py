@@ -61,6 +61,37 @@ async def test_advice_is_given_again_only_by_plan_and_for_another_method(stack, 
     assert await is_advised("deploy", web(4, update_config={"failure_action": "continue"}))
 
 
+WRITER = "services: {web: {image: 'web:%d', volumes: [data:/data], %s}}\nvolumes: {data: {}}"
+
+
+async def test_advice_about_an_outage_is_repeated_only_by_plan(stack, cluster: MemoryCluster):
+    async def announced(command: str, version: int) -> str:
+        (line,) = outages(await stack(command, WRITER % (version, "expose: [80]")))
+        cluster.clock.advance(HOUR)
+        await cluster.run(f"ends-the-watch-{cluster.clock.now()}")
+        return line
+
+    await stack("deploy", WRITER % (1, "expose: [80]"))
+    first = await announced("deploy", 2)
+    assert "sharing=all" in first
+    assert await announced("plan", 3) == first
+    assert await announced("deploy", 3) == first.partition(". If two")[0]
+
+
+@pytest.mark.parametrize(
+    ("hold", "start"),
+    [
+        ("5s", "! shop_web is down while it restarts, and requests to shop.test wait for up to 5s: "),
+        ("off", "! shop.test is down while shop_web restarts (requests do not wait, because the route shop.test/ has"),
+    ],
+)
+async def test_plan_says_whether_requests_wait(stack, hold: str, start: str):
+    route = f"x-routes: [{{host: shop.test, port: 80, tls: 'off', hold: '{hold}'}}]"
+    await stack("deploy", WRITER % (1, route))
+    (line,) = outages(await stack("plan", WRITER % (2, route)))
+    assert line.startswith(start)
+
+
 async def test_plan_names_the_start_of_a_crashed_replica(stack, cluster: MemoryCluster):
     text = web(1, replicas=2, restart_policy={"condition": "none"})
     await stack("deploy", text)

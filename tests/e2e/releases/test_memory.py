@@ -64,7 +64,7 @@ def test_serving_task_is_never_killed_for_its_successor(shop: Shop, node: str) -
     shop.deploy(large("1", node))
     with little_memory(shop.cluster.host(node)):
         output = shop.deploy(large("2", node))
-        assert re.search(r"! shop.test is down while shop_web restarts: .* 66[\d.]+MiB .* 400MiB available", output)
+        assert re.search(r"! shop_web is down while it restarts, .* 66[\d.]+MiB .* 400MiB available", output)
         assert {task["Status"]["State"] for task in shop.cluster.tasks("shop_web")} == {"running", "shutdown"}
         with shop.requests() as requests:
             output = shop.deploy(large("3", node, order="start-first"), exit_code=1)

@@ -1,72 +1,91 @@
 """Announces the outages of a release, and what avoids them."""
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import NamedTuple
 
 from core.model import Release, ServiceSpec, Task, TaskState
-from core.model.releases import UpdatePlan
+from core.model.releases import ReleaseResult, UpdatePlan
 from core.settings.gaps import Exposure, Exposures, gaps_between, sites_of
 from core.settings.releases import ORDER_KEY
 from core.settings.service import settings_of
+from core.units import format_duration
 from manager.control.releases.update_plan.changes import GroupChange, main_name
 from manager.control.releases.update_plan.methods import obstacles_of
-from manager.queries.releases import services_of, unpacked
+from manager.queries.releases import repeats_plan, services_of, unpacked
+from manager.queries.update_order import Obstacle
+from manager.routing.holds import planned_hold
 from manager.routing.ports import ports_of
 from manager.state.store import View
 
 
-def outages_of(view: View, release: Release) -> dict[str, str]:
-    """Return a text for each main service whose restart its clients will notice. The release must not have begun."""
+class _Outage(NamedTuple):
+    subject: str
+    """What clients notice."""
+    obstacles: Sequence[Obstacle]
+
+    def text(self) -> str:
+        reasons = [f"{item.why}. {item.advice}" if item.advice else item.why for item in self.obstacles]
+        if len(reasons) == 1:
+            return f"{self.subject}: {reasons[0]}"
+        return "\n  ".join([f"{self.subject}. To avoid this, change each of these:", *reasons])
+
+    def without_advice(self) -> str:
+        return f"{self.subject}: {self.obstacles[0].why}"
+
+
+def with_announcements(view: View, release: Release, result: ReleaseResult) -> ReleaseResult:
+    """Return the result with the outages that clients will notice. The release must not have begun."""
     wanted = unpacked(release.specs).wanted
-    texts = {
-        member.name: _of_restart(GroupChange(view, release, member.name), member.plan)
-        for member in release.services
-        if member.plan is not None and member.plan.has_outage and main_name(wanted[member.name]) == member.name
-    }
-    return {name: text for name, text in texts.items() if text}
-
-
-def gaps_of(view: View, release: Release) -> tuple[str, ...]:
-    """Return a text for each outage from a route, port or network that changes its service."""
+    outages, repeated = {}, {}
+    for member in release.services:
+        if member.plan is None or not member.plan.has_outage or main_name(wanted[member.name]) != member.name:
+            continue
+        if outage := _of_restart(GroupChange(view, release, member.name), member.plan):
+            outages[member.name] = outage.text()
+            if repeats_plan(view, release, member):
+                repeated[member.name] = outage.without_advice()
     current = {name: service.spec for name, service in services_of(view, release.stack).items()}
-    wanted = unpacked(release.specs).wanted
-    return tuple(gaps_between(_exposures(view, current), _exposures(view, wanted)))
+    gaps = gaps_between(_exposures(view, current), _exposures(view, wanted))
+    return replace(result, outages=outages, repeated_outages=repeated, gaps=tuple(gaps))
 
 
-def _of_restart(change: GroupChange, plan: UpdatePlan) -> str:
-    """Return the announcement; empty if the service has no clients, or is down already."""
+def _of_restart(change: GroupChange, plan: UpdatePlan) -> _Outage | None:
+    """Return None if the service has no clients, or is down already."""
     spec = change.service.spec
     running = [task for task in change.old_tasks.values() if task.status.state is TaskState.RUNNING]
     if not running:
-        return ""
+        return None
+    subject = _subject(change.view, spec)
     if plan.key == "expose" and _may_listen_unseen(spec, running):
-        return (
-            f"{_subject(spec)}, this once: its tasks are from before the policy `safe`, and have not reported their "
-            "ports. If it listens on one, name it under `expose`"
+        why = "its tasks are from before the policy `safe`, and have not reported their ports"
+        return _Outage(
+            f"{subject}, this once", [Obstacle(why, "expose", "If it listens on one, name it under `expose`")]
         )
-    if not _has_clients(spec, running):
-        return ""
-    reasons = _reasons(change, plan)
-    if len(reasons) == 1:
-        return f"{_subject(spec)}: {reasons[0]}"
-    return "\n  ".join([f"{_subject(spec)}. To avoid this, change each of these:", *reasons])
+    return _Outage(subject, _obstacles(change, plan)) if _has_clients(spec, running) else None
 
 
-def _subject(spec: ServiceSpec) -> str:
+def _subject(view: View, spec: ServiceSpec) -> str:
     """Return what clients notice during the restart."""
-    if sites := sites_of(spec.labels):
-        return f"{', '.join(sites)} is down while {spec.name} restarts"
-    return f"{spec.name} is down while it restarts"
+    sites = ", ".join(sites_of(spec.labels))
+    if not sites:
+        return f"{spec.name} is down while it restarts"
+    hold = planned_hold(view, spec)
+    if hold.duration:
+        wait = format_duration(hold.duration)
+        return f"{spec.name} is down while it restarts, and requests to {sites} wait for up to {wait}"
+    return f"{sites} is down while {spec.name} restarts (requests do not wait, because {hold.why_not})"
 
 
-def _reasons(change: GroupChange, plan: UpdatePlan) -> list[str]:
+def _obstacles(change: GroupChange, plan: UpdatePlan) -> list[Obstacle]:
     if plan.lacks_room and plan.key == ORDER_KEY:
-        return [f"{plan.why}. Add memory or a node. If a fresh task needs much less, write `order: start-first`"]
+        advice = "Add memory or a node. If a fresh task needs much less, write `order: start-first`"
+        return [Obstacle(plan.why, plan.key, advice)]
     if plan.lacks_room:
-        return [f"{plan.why}. Add a node, or lower `{plan.key}`"]
+        return [Obstacle(plan.why, plan.key, f"Add a node, or lower `{plan.key}`")]
     obstacles = list(dict.fromkeys(obstacles_of(change)))
     # That a service with a volume is also a database needs no line. Nor should a database be told to name its port.
-    obstacles = [item for item in obstacles if item.is_stateful == obstacles[0].is_stateful]
-    return [f"{item.why}. {item.advice}" if item.advice else item.why for item in obstacles]
+    return [item for item in obstacles if item.is_stateful == obstacles[0].is_stateful]
 
 
 def _may_listen_unseen(spec: ServiceSpec, running: Sequence[Task]) -> bool:

@@ -63,6 +63,7 @@ async def deploy(request: web.Request) -> web.Response:
     With `AcceptErrors`, failed requests do not fail the release.
     With `Strict`, it fails instead of being kept although paths became worse.
     If a dry run is refused, the audit trail names its `intent`: `deploy`, `remove`, `rollback` or `run`.
+    With `deploy` and `rollback`, `Outages` leaves out the advice that a service's last update has given.
     The request can have `Content-Encoding: deflate`.
     """
     return await _submit(request, read_deployment)
@@ -154,10 +155,13 @@ async def _submit(request: web.Request, read: Callable[[Fields, str, str], Relea
         shown = show_release(release, {} if is_dry_run else _repeated_plans(view, release), with_specs=is_dry_run)
         if is_new:
             warnings = list(dict.fromkeys(_warnings(request, release, before)))
+    outages = dict(result.outages)
+    if request.query.get("intent") in ("deploy", "rollback"):
+        outages |= result.repeated_outages
     body: api.ReleaseResult = {
         "Outcome": result.outcome,
         **omit_zero(Release=shown, Skipped=list(result.skipped)),
-        **omit_zero(Outages=dict(result.outages), Gaps=list(result.gaps)),
+        **omit_zero(Outages=outages, Gaps=list(result.gaps)),
         "Objects": [show_object(item) for item in result.objects],
         "Warnings": warnings,
     }

@@ -16,10 +16,10 @@ from core.model import ServiceSpec
 from core.model.requests import SAMPLE_RATE, Evidence, SampledRequest
 from core.settings import updates
 from tests.support.memory.releases import SAFE_UPDATE, release_of, request_for, submit
+from tests.support.memory.site import Site as Cluster
+from tests.support.memory.site import app
 from tests.support.verdicts.application_kinds import KINDS
 from tests.support.verdicts.sites import Response, Site, Version, Visit
-from tests.unit.manager.control.releases.site import Site as Cluster
-from tests.unit.manager.control.releases.site import app
 
 WATCH = 20
 _SWITCH = 1_700_100_000

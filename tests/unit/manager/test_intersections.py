@@ -25,9 +25,9 @@ from core.settings import updates
 from core.settings.releases import ACTIVE, State
 from core.settings.volumes import MOVE_ON_DRAIN
 from tests.support.memory.releases import SAFE_UPDATE, migration, release_of, server
+from tests.support.memory.site import app
 from tests.support.memory.small_cluster import spec
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
-from tests.unit.manager.control.releases.site import app
 from tests.unit.manager.orchestrator.test_silent_nodes import Stalling
 
 ONE_AT_A_TIME = UpdateConfig(parallelism=1, monitor=20 * SECOND)

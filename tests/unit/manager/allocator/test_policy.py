@@ -1,6 +1,6 @@
 """A task tells its node whether the policy `safe` applies."""
 
-from tests.unit.manager.control.releases.site import Site, app
+from tests.support.memory.site import Site, app
 
 
 def test_only_the_tasks_of_a_safe_release_are_marked():

@@ -12,8 +12,8 @@ from manager.queries.releases import releases_of, restorable
 from manager.teams.image_eviction import make_room
 from manager.teams.quota import within_quota
 from tests.support.memory.releases import server
+from tests.support.memory.shop import Shop
 from tests.support.memory.stored_images import image_spec, push_to
-from tests.unit.manager.control.releases.shop import Shop
 from tests.unit.manager.teams.shop_team import new_world, set_team, team
 
 HOUR = 3600

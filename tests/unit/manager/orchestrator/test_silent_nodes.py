@@ -30,9 +30,9 @@ from manager.queries.last_servers import last_servers, may_need
 from manager.queries.nodes import is_silent
 from tests.support.memory.clock_steps import step_clock
 from tests.support.memory.releases import migration, release_of, server
+from tests.support.memory.site import Site, app
 from tests.support.memory.small_cluster import SmallCluster
 from tests.support.memory.volume_cluster import mount, using
-from tests.unit.manager.control.releases.site import Site, app
 
 STOP_FIRST = UpdateConfig()
 DAY = 24 * 3600

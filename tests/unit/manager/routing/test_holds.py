@@ -16,7 +16,7 @@ from core.settings.sidecars import NETWORK
 from core.settings.stops import StopReason
 from manager.routing.holds import PlannedHold, planned_hold
 from tests.support.memory.router_world import SHOP, routed_service, router_task, routing_node, server_task
-from tests.unit.manager.control.releases.site import Site, app
+from tests.support.memory.site import Site, app
 from tests.unit.manager.routing.test_router_state import WEB, World
 
 SERVED, HELD, REFUSED = "served", "held", "refused"

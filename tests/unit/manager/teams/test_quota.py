@@ -27,7 +27,7 @@ from manager.queries.finding import Code
 from manager.teams.quota import usage_of
 from pyswarm.daemon.metrics.teams import team_metrics
 from tests.support.memory.releases import migration, request_for, server, submit
-from tests.unit.manager.control.releases.shop import Shop
+from tests.support.memory.shop import Shop
 from tests.unit.manager.teams.shop_team import in_stack, new_world, put_team, request_id, set_team, team, web
 
 M = 1 << 20

@@ -31,8 +31,8 @@ from manager.networks.network_state import NetworkTable
 from manager.queries.teams import shared_networks
 from manager.storage.volumes.transfers import why_unsuitable
 from tests.support.memory.releases import server
+from tests.support.memory.shop import Shop
 from tests.support.memory.small_cluster import SmallCluster
-from tests.unit.manager.control.releases.shop import Shop
 from tests.unit.manager.teams.shop_team import set_team, team, web
 
 ON_BRIDGE = ("network:bridge", "global")

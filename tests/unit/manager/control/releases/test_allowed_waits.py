@@ -8,7 +8,7 @@ from core.clock import SECOND
 from core.model import HealthCheck
 from core.settings.releases import Cause, State
 from tests.support.memory.releases import release_of, server
-from tests.unit.manager.control.releases.shop import Shop
+from tests.support.memory.shop import Shop
 
 PERIOD = 300 * SECOND
 SLOW_START = HealthCheck(test=("CMD", "true"), start_period=PERIOD)

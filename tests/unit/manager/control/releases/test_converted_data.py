@@ -12,8 +12,8 @@ from core.settings.volumes import HOMES
 from pyswarm.client.texts.releases import ending
 from pyswarm.daemon.wire.releases import show_release
 from tests.support.memory.releases import server
+from tests.support.memory.shop import Shop
 from tests.support.memory.stored_images import image_spec, push_to
-from tests.unit.manager.control.releases.shop import Shop
 
 GOOD = server("stats", "stats:1", needs="wiki")
 BAD = server("stats", "fails:2", needs="wiki")

@@ -11,7 +11,7 @@ from core.settings.sidecars import SIDECAR_OF
 from manager.diagnosis import of_service
 from manager.state.store import slot_of
 from tests.support.memory.releases import server
-from tests.unit.manager.control.releases.site import app
+from tests.support.memory.site import app
 from tests.unit.manager.test_intersections import three_nodes, with_task
 
 NEVER = RestartPolicy(RestartCondition.NONE)

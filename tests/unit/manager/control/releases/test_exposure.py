@@ -13,7 +13,7 @@ from core.settings.releases import ACTIVE, Cause, State
 from manager.control.releases.progress import Judge
 from manager.queries.releases import has_same_settings
 from tests.support.memory.releases import SAFE_UPDATE, migration, release_of, server
-from tests.unit.manager.control.releases.site import app
+from tests.support.memory.site import app
 from tests.unit.manager.test_intersections import ONE_AT_A_TIME, three_nodes, web, with_task
 
 OK, ERROR = RequestOutcome.SUCCESS, RequestOutcome.SERVER_ERROR

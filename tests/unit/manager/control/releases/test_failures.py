@@ -12,7 +12,7 @@ from manager.control.releases.steps import cancel_release
 from manager.diagnosis import of_service
 from manager.queries.finding import Severity
 from tests.support.memory.releases import SAFE_UPDATE, migration, release_of, server
-from tests.unit.manager.control.releases.shop import Shop
+from tests.support.memory.shop import Shop
 
 
 def spared(release) -> dict[str, str]:

@@ -3,7 +3,7 @@
 import pytest
 
 from core.settings.releases import State
-from tests.unit.manager.control.releases.site import Site, app
+from tests.support.memory.site import Site, app
 
 OLD = ["web:1"] * 2
 NEW = ["web:2"] * 2

@@ -19,8 +19,8 @@ from manager.queries.ingress_network import create_ingress_network
 from manager.routing.router_commands import update_router
 from manager.routing.settings import router_of
 from tests.support.memory.releases import migration, release_of, server
+from tests.support.memory.shop import Shop
 from tests.support.memory.stored_images import image_spec
-from tests.unit.manager.control.releases.shop import Shop
 
 ROUTE = route_labels([Route("shop.test", port=80)])
 CANARY = {**ROUTE, f"{canary.PREFIX}steps": "10,50"}

@@ -8,7 +8,7 @@ from core.clock import SECOND
 from core.model import RestartPolicy, TaskState
 from core.settings.releases import Cause, State
 from tests.support.memory.releases import migration, release_of, server
-from tests.unit.manager.control.releases.site import Site, app
+from tests.support.memory.site import Site, app
 
 CRASHES = server("worker", "fails:1")
 WITH_PAUSES = replace(CRASHES, task=replace(CRASHES.task, restart=RestartPolicy(delay=100 * SECOND)))

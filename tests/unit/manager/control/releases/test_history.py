@@ -12,7 +12,7 @@ from core.settings.releases import Outcome, Revert, State
 from manager.control import secrets_and_configs
 from manager.queries.releases import releases_of
 from tests.support.memory.releases import migration, release_of, server
-from tests.unit.manager.control.releases.shop import Shop
+from tests.support.memory.shop import Shop
 
 
 def with_container(spec, **fields):

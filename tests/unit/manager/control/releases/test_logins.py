@@ -13,8 +13,8 @@ from manager.orchestrator.update_status import state_of
 from manager.queries.logins import login_of, with_login
 from manager.queries.releases import is_past_watch
 from tests.support.memory.releases import migration, release_of, request_for, server, submit
+from tests.support.memory.shop import Shop
 from tests.support.memory.small_cluster import spec
-from tests.unit.manager.control.releases.shop import Shop
 
 Renew = Callable[[Shop, str], None]
 

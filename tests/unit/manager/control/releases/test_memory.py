@@ -14,7 +14,7 @@ from manager.server import measuring
 from proto.streams_pb2 import StreamFrame
 from proto.usage_pb2 import NodeUsage, TaskUsage, UsageReport
 from tests.support.memory.releases import SAFE_UPDATE, release_of, request_for, submit
-from tests.unit.manager.control.releases.site import Site, app
+from tests.support.memory.site import Site, app
 from tests.unit.manager.control.releases.test_update_plan import methods_of, plans_of
 from tests.unit.manager.test_intersections import three_nodes
 

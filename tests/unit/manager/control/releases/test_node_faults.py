@@ -25,8 +25,8 @@ from core.model.status import ReportCode
 from core.settings.releases import Cause, Revert, State
 from manager.diagnosis import of_service
 from tests.support.memory.releases import migration, server
+from tests.support.memory.site import Site, app
 from tests.support.memory.stage import make_node
-from tests.unit.manager.control.releases.site import Site, app
 
 FAILED_PULL = TaskStatus(state=TaskState.REJECTED, err="cannot pull")
 FAILED_START = TaskStatus(state=TaskState.FAILED, err="cannot mount", start_failed=True)

@@ -9,7 +9,7 @@ from core.model import EndpointSpec, PortConfig, RestartPolicy
 from core.settings.releases import Action, Cause, Outcome, State
 from core.settings.sidecars import SIDECAR_OF
 from tests.support.memory.releases import migration, release_of, server
-from tests.unit.manager.control.releases.shop import Shop
+from tests.support.memory.shop import Shop
 
 
 def port(number: int) -> EndpointSpec:

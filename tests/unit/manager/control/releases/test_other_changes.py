@@ -7,7 +7,7 @@ import pytest
 from core.settings.releases import Cause, Outcome, State
 from manager.queries.releases import differing_services
 from tests.support.memory.releases import migration, release_of, server
-from tests.unit.manager.control.releases.shop import Shop
+from tests.support.memory.shop import Shop
 
 
 def scale(shop: Shop, name: str, replicas: int) -> None:

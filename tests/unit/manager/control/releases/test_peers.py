@@ -10,7 +10,7 @@ from core.settings.ready import Speaks
 from core.settings.releases import ORDER_KEY, Method, State
 from manager.control.releases.steps import cancel_release
 from tests.support.memory.releases import SAFE_UPDATE
-from tests.unit.manager.control.releases.site import PORT, Site, app
+from tests.support.memory.site import PORT, Site, app
 from tests.unit.manager.test_intersections import ONE_AT_A_TIME
 
 

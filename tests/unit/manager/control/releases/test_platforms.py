@@ -9,8 +9,8 @@ from core.settings.releases import State
 from manager.orchestrator.update_status import state_of
 from manager.queries.platforms import is_among, spec_platforms
 from tests.support.memory.releases import server
+from tests.support.memory.shop import Shop
 from tests.support.memory.stage import make_node
-from tests.unit.manager.control.releases.shop import Shop
 
 AMD, ARM = {"node-0", "node-1"}, {"pi"}
 

@@ -15,7 +15,7 @@ from manager.diagnosis.kills import of_kills
 from manager.queries.clients import drain_timeout_of, has_given_up_clients
 from manager.queries.tasks import is_live, new_task, without_trial
 from tests.support.memory.releases import release_of
-from tests.unit.manager.control.releases.site import Site, app
+from tests.support.memory.site import Site, app
 
 WEB = app("web", "web:1", host="shop.test")
 OLD, NEW = app("api", "api:1"), app("api", "api:2")

@@ -19,7 +19,7 @@ from core.settings.releases import Cause, State
 from manager.control.releases.steps import cancel_release
 from manager.diagnosis import of_service
 from tests.support.memory.releases import migration, release_of
-from tests.unit.manager.control.releases.site import Site, app
+from tests.support.memory.site import Site, app
 
 OLD = ["web:1"] * 2
 

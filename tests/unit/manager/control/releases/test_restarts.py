@@ -12,7 +12,7 @@ from core.settings.sidecars import SIDECAR_OF
 from manager.control.releases.steps import cancel_release
 from manager.queries.releases import expiry_of, releases_of, restorable
 from tests.support.memory.releases import migration, server
-from tests.unit.manager.control.releases.site import Site, app
+from tests.support.memory.site import Site, app
 
 
 def specs(image: str = "web:1"):

@@ -10,7 +10,7 @@ from manager.diagnosis import status_of
 from manager.queries.finding import Code, Severity
 from manager.server.recovery import with_first_node
 from tests.support.memory.releases import COMPLETED, migration, server
-from tests.unit.manager.control.releases.shop import Shop
+from tests.support.memory.shop import Shop
 
 HEALTHY_DB = ServiceDependency("db", DependencyCondition.SERVICE_HEALTHY, True)
 KINDS = {"awaited": {}, "job": {"is_job": True}, "not awaited": {"after": ""}}

@@ -9,8 +9,8 @@ from core.clock import SECOND
 from core.model import Task, TaskState, TaskStatus, UpdateOrder
 from core.settings.releases import State
 from tests.support.memory.releases import release_of, server
+from tests.support.memory.site import Site, app
 from tests.support.memory.stage import make_node
-from tests.unit.manager.control.releases.site import Site, app
 
 CLOCK_ERROR = 3600 * SECOND
 """By so much the node's clock is ahead."""

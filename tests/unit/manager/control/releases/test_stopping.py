@@ -13,7 +13,7 @@ from manager.control.releases.stopping import start_services, stop_services
 from manager.diagnosis.status import Phase, status_of
 from manager.queries.tasks import is_live
 from tests.support.memory.releases import migration, server
-from tests.unit.manager.control.releases.shop import Shop
+from tests.support.memory.shop import Shop
 
 
 def specs(web: str = "web:1", migrate: str = "m:1"):

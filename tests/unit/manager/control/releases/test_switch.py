@@ -26,9 +26,9 @@ from manager.queries.clients import drain_timeout_of
 from manager.server.recovery import with_first_node
 from manager.workloads.autoscaler.readings import TaskLoad
 from tests.support.memory.releases import SAFE_UPDATE, migration, release_of, server
+from tests.support.memory.site import Site, app
 from tests.support.memory.small_cluster import spec
 from tests.support.memory.usage_reports import report_usage
-from tests.unit.manager.control.releases.site import Site, app
 
 OLD, NEW = ["web:1"] * 3, ["web:2"] * 3
 

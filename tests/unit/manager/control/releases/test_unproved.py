@@ -11,7 +11,7 @@ from manager.diagnosis.kills import of_memory_kills
 from manager.dispatcher.assignments import NodeAssignments
 from manager.queries.tasks import is_live
 from tests.support.memory.releases import migration
-from tests.unit.manager.control.releases.site import Site, app
+from tests.support.memory.site import Site, app
 from worker.task_errors import ExitError
 
 

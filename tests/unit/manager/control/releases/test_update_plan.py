@@ -10,7 +10,7 @@ from core.settings import updates
 from core.settings.releases import Method, State
 from core.settings.sidecars import SIDECAR_OF
 from tests.support.memory.releases import SAFE_UPDATE, migration, release_of, server
-from tests.unit.manager.control.releases.site import app
+from tests.support.memory.site import app
 from tests.unit.manager.test_intersections import ONE_AT_A_TIME, reserving, seconds_while, three_nodes, web, with_task
 
 

@@ -9,7 +9,7 @@ from core.model.routes import Route
 from core.settings.releases import Cause, State
 from core.settings.routes import with_routes
 from tests.support.memory.releases import release_of
-from tests.unit.manager.control.releases.site import PORT, Site, app
+from tests.support.memory.site import PORT, Site, app
 
 OK, ERROR, HANG = RequestOutcome.SUCCESS, RequestOutcome.SERVER_ERROR, RequestOutcome.NO_RESPONSE
 STOP_FIRST = {"update": UpdateConfig(monitor=20 * SECOND), "labels": {"pyswarm.update.switch": "false"}}

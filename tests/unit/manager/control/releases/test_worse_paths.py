@@ -13,7 +13,7 @@ from manager.diagnosis.cluster import of_objects
 from manager.notifications.causes import problems_in
 from manager.notifications.texts import of_problem
 from tests.support.memory.releases import release_of, submit
-from tests.unit.manager.control.releases.site import Site
+from tests.support.memory.site import Site
 from tests.unit.manager.control.releases.test_watch import ERROR, OK, serve, visit, web
 
 MISSING = RequestOutcome.CLIENT_ERROR

@@ -23,7 +23,7 @@ from manager.routing.router_state import RouterTable
 from manager.verdict.request_log import RequestLog, from_sums
 from tests.support.memory.releases import server
 from tests.support.memory.router_cluster import RouterCluster
-from tests.unit.manager.control.releases.shop import Shop
+from tests.support.memory.shop import Shop
 
 PORT = 8000
 SAFE_LABELS = {ready.LABEL: str(PORT), updates.SWITCH: "true", updates.DRAIN_TIMEOUT: "30s"}

@@ -120,7 +120,7 @@ def test_guide_works_as_written(cluster: Cluster, reader: Reader) -> None:
     make_public(w1)
     w1.wait_for_engine()
     wait_for("w1 knows of its removal", lambda: "was removed" in cluster.pyswarm("w1", "info", check=False), 120)
-    wait_for("w1 runs no task", lambda: "shop_" not in w1.run("docker", "ps"))
+    wait_for("w1 runs no task", lambda: b"shop_" not in w1.run("docker", "ps").stdout)
     cluster.pyswarm("w1", "leave", "--force")
     with reader.laptop.sshd(w1):
         reader.do(f"pyswarm node add root@{w1.address}")

@@ -17,10 +17,13 @@ _HUB = "https://index.docker.io/v1/"
 _TOKEN_USER = "<token>"  # noqa: S105 - the user name that credential helpers return with an identity token
 _NO_LOGIN = "credentials not found in native keychain"
 """The response that the protocol of credential helpers prescribes for a registry without a login."""
-_TEMPORARY_USERS = ("AWS", "oauth2accesstoken", "_dcgcloud_token", "gitlab-ci-token")
-"""The user names of short-lived tokens: ECR's, Google's, and those of GitLab's jobs."""
+_AZURE_USER = "00000000-0000-0000-0000-000000000000"
+_TEMPORARY_USERS = ("AWS", "oauth2accesstoken", "_dcgcloud_token", "gitlab-ci-token", _AZURE_USER)
+"""The user names of short-lived tokens: ECR's, Google's, those of GitLab's jobs, and that of `az acr login`."""
 _GITHUB_JOB = "ghs_"
 """The start of the token of a job in GitHub Actions."""
+_VARIABLE = "DOCKER_AUTH_CONFIG"
+_MALFORMED = (ValueError, KeyError, TypeError, AttributeError)
 
 Warn = Callable[[str], None]
 
@@ -59,6 +62,20 @@ def _server(image: str) -> str:
 
 
 def _credentials(registry: str, warn: Warn) -> Mapping[str, str]:
+    return _from_variable(registry, warn) or _from_file(registry, warn)
+
+
+def _from_variable(registry: str, warn: Warn) -> Mapping[str, str]:
+    """Return the login in the variable that GitLab's jobs often have. Like Docker, only warn if it is malformed."""
+    try:
+        config = json.loads(os.environ.get(_VARIABLE) or "{}")
+        return _from_entry(_entry(config.get("auths") or {}, registry), registry)
+    except _MALFORMED:
+        warn(f'WARNING: {_VARIABLE} is not used: write it like {{"auths": {{"{registry}": {{"auth": "BASE64"}}}}}}')
+        return {}
+
+
+def _from_file(registry: str, warn: Warn) -> Mapping[str, str]:
     path = Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker") / "config.json"
     try:
         config: dict[str, Any] = json.loads(path.read_bytes().strip() or "{}")
@@ -68,14 +85,15 @@ def _credentials(registry: str, warn: Warn) -> Mapping[str, str]:
         raise FailedPrecondition(f"{path} cannot be read: correct it, or log in again with docker login") from None
     try:
         return _saved_credentials(config, registry, warn)
-    except (ValueError, KeyError, TypeError, AttributeError):
+    except _MALFORMED:
         raise FailedPrecondition(
             f"the credentials for {registry} in {path} are not readable: log in again with docker login"
         ) from None
 
 
 def _saved_credentials(config: Mapping[str, Any], registry: str, warn: Warn) -> Mapping[str, str]:
-    if helper := (config.get("credHelpers") or {}).get(registry) or config.get("credsStore"):
+    # An empty entry selects the file, although other registries use the store.
+    if helper := (config.get("credHelpers") or {}).get(registry, config.get("credsStore")):
         return _from_helper(helper, registry, warn)
     return _from_entry(_entry(config.get("auths") or {}, registry), registry)
 
@@ -98,6 +116,8 @@ def _from_entry(entry: Any, registry: str) -> Mapping[str, str]:
     if entry.get("auth"):
         username, _, password = base64.b64decode(entry["auth"]).decode().rstrip("\0").partition(":")
         found |= {"username": username, "password": password}
+    elif entry.get("username"):
+        found |= {"username": str(entry["username"]), "password": str(entry.get("password", ""))}
     if entry.get("identitytoken"):
         found["identitytoken"] = entry["identitytoken"]
     return found

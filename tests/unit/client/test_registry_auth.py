@@ -16,6 +16,7 @@ HUB = "https://index.docker.io/v1/"
 @pytest.fixture
 def config(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    monkeypatch.delenv("DOCKER_AUTH_CONFIG", raising=False)
     return tmp_path / "config.json"
 
 
@@ -37,6 +38,37 @@ def test_image_without_a_host_uses_docker_hub_credentials(config, image):
 def test_image_with_a_host_uses_the_credentials_of_that_host(config, host):
     config.write_text(json.dumps({"auths": {HUB: entry("x", "x"), host: entry("bob", "p")}}))
     assert sent(f"{host}/team/app:1") == {"serveraddress": host, "username": "bob", "password": "p"}
+
+
+@pytest.mark.parametrize(
+    "saved",
+    [
+        {"auths": {"r.test": {"username": "bob", "password": "p"}}},
+        {"auths": {"r.test": entry("bob", "p")}, "credsStore": "absent", "credHelpers": {"r.test": ""}},
+    ],
+)
+def test_other_forms_of_a_login_that_docker_reads(config, saved):
+    config.write_text(json.dumps(saved))
+    assert sent("r.test/app") == {"serveraddress": "r.test", "username": "bob", "password": "p"}
+
+
+def test_variable_takes_precedence_for_its_own_registries(config, monkeypatch):
+    config.write_text(json.dumps({"auths": {"r.test": entry("file", "p"), "other.test": entry("file", "p")}}))
+    monkeypatch.setenv("DOCKER_AUTH_CONFIG", json.dumps({"auths": {"r.test": entry("variable", "p")}}))
+    assert sent("r.test/app")["username"] == "variable"
+    assert sent("other.test/app")["username"] == "file"
+
+
+@pytest.mark.parametrize("text", ["hunter2", '["hunter2"]', '{"auths": {"r.test": {"auth": "hunter2"}}}'])
+def test_malformed_variable_is_a_warning_without_its_text(config, monkeypatch, text):
+    config.write_text(json.dumps({"auths": {"r.test": entry("file", "p")}}))
+    monkeypatch.setenv("DOCKER_AUTH_CONFIG", text)
+    warnings = []
+    headers = headers_to_store(Client("unix:///absent"), "r.test/app", warnings.append)
+    assert json.loads(base64.urlsafe_b64decode(headers["X-Registry-Auth"]))["username"] == "file"
+    (warning,) = warnings
+    assert "DOCKER_AUTH_CONFIG is not used" in warning
+    assert "hunter2" not in warning
 
 
 @pytest.mark.parametrize("key", ["https://{}/v1/", "http://{}", "https://{}", "{}/v2/"])

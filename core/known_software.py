@@ -20,14 +20,16 @@ class Software(NamedTuple):
     private_files: tuple[str, ...] = ()
     """The variables that name files which only its user, `user_id`, may read. Otherwise it refuses to start."""
     user_id: int = 0
+    setup_ports: tuple[int, ...] = ()
+    """Like `early_ports`, but other programs serve their clients on these, so they count only for its images."""
 
 
 STORES = (
     Software(
         "PostgreSQL",
         ports=(5432,),
-        images=("postgres", "postgresql", "postgis", "pgvector", "timescaledb"),
-        folders=r"/var/lib/postgresql(/[\d.]+)?(/(data|docker|main|pgdata))*|/bitnami/postgresql",
+        images=("postgres", "postgresql", "postgis", "pgvector", "timescaledb", "timescaledb-ha"),
+        folders=r"/var/lib/postgresql(/[\d.]+)?(/(data|docker|main|pgdata))*|/bitnami/postgresql|/home/postgres/pgdata(/data)?",
         folder_variable="PGDATA",
     ),
     Software("MySQL", (3306, 33060), ("mysql", "mariadb", "percona"), r"/var/lib/mysql|/bitnami/(mysql|mariadb)"),
@@ -45,7 +47,7 @@ STORES = (
     ),
     Software("OpenSearch", images=("opensearch",)),
     Software("ClickHouse", images=("clickhouse", "clickhouse-server")),
-    Software("InfluxDB", images=("influxdb",)),
+    Software("InfluxDB", images=("influxdb",), setup_ports=(9999,)),
     Software("Redis", (6379,), ("redis", "valkey", "keydb")),
     Software("Memcached", (11211,), ("memcached",)),
     Software("RabbitMQ", (5672,), ("rabbitmq",), early_ports=(4369, 25672, 15672, 15692)),
@@ -81,6 +83,12 @@ def is_data_directory(path: str) -> bool:
 def software_of(image: str) -> Software | None:
     name = re.split("[:@]", image.rpartition("/")[2])[0]
     return next((software for software in (*STORES, _PROXIES) if name in software.images), None)
+
+
+def setup_ports_of(image: str) -> frozenset[int]:
+    """Return the ports that a task of the image may open before it accepts clients."""
+    known = software_of(image)
+    return EARLY_PORTS.union(known.setup_ports if known else ())
 
 
 def is_proxy(image: str) -> bool:

@@ -7,7 +7,7 @@ from itertools import takewhile
 from pathlib import Path
 from typing import NamedTuple
 
-from core.known_software import EARLY_PORTS
+from core.known_software import setup_ports_of
 from core.model import Protocol
 from core.settings.ready import plain_address
 
@@ -32,10 +32,11 @@ def listeners_of(pid: int, protocol: Protocol = Protocol.TCP) -> list[Listener] 
     return [item for table in tables for item in listeners(table, protocol)] if tables else None
 
 
-def is_open_to_clients(pid: int) -> bool:
+def is_open_to_clients(pid: int, image: str) -> bool:
     """Return whether the process's network has a TCP port for other hosts, apart from those of a server's setup."""
     sockets = listeners_of(pid) or ()
-    return any(port not in EARLY_PORTS and not plain_address(address).is_loopback for address, port in sockets)
+    early = setup_ports_of(image)
+    return any(port not in early and not plain_address(address).is_loopback for address, port in sockets)
 
 
 def listeners(table: str, protocol: Protocol = Protocol.TCP) -> Iterator[Listener]:

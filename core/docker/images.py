@@ -131,7 +131,7 @@ def lookup_error_code(text: str) -> str:
 
     The engine has only a text, and the status 500, for some of the registry's responses.
     """
-    if re.search(r"\btoomanyrequests: |\b429 \(?Too Many Requests|too many requests to registry", text):
+    if re.search(r"\btoomanyrequests: |\b429 \(?Too Many Requests|too many requests to registry|\brate limit\b", text):
         return RATE_LIMITED
     if re.search(r"(manifest|name) unknown|(repository|artifact) \S+ not found", text):
         return MISSING

@@ -26,6 +26,7 @@ class EarlyPlan(NamedTuple):
     end: float = math.inf
     interval: int = EARLY_INTERVAL
     needs_port: bool = False
+    image: str = ""
 
     async def turns(self, pid: int, is_decided: Callable[[], bool], age: int = 0) -> AsyncIterator[None]:
         """Yield whenever a check is due. `pid` is a process of the container, which has run for `age`."""
@@ -35,7 +36,7 @@ class EarlyPlan(NamedTuple):
             await asyncio.sleep(self.interval / SECOND)
             if is_decided():
                 return
-            if not self.needs_port or await asyncio.to_thread(is_open_to_clients, pid):
+            if not self.needs_port or await asyncio.to_thread(is_open_to_clients, pid, self.image):
                 yield
 
 
@@ -77,7 +78,7 @@ def early_plan(
     if not settings_of(spec).ready.start_period or check.interval <= EARLY_INTERVAL:
         return None
     if _may_set_up_data(spec, image_config):
-        return EarlyPlan(needs_port=True)
+        return EarlyPlan(needs_port=True, image=spec.container.image)
     if check.start_interval > EARLY_INTERVAL:
         return None
     return EarlyPlan(begin=check.start_period if has_start_interval else 0)

@@ -38,7 +38,7 @@ async def reporting_writes(
     if not (names or folders) or container is None or settings_of(task.spec).ready.ports is None:
         yield
         return
-    watch = _Watch(container.pid, names, folders, volumes, report)
+    watch = _Watch(container.pid, task.spec.container.image, names, folders, volumes, report)
     polling = asyncio.create_task(watch.poll())
     try:
         yield
@@ -51,12 +51,14 @@ class _Watch:
     def __init__(
         self,
         pid: int,
+        image: str,
         names: Sequence[str],
         folders: Sequence[Path],
         volumes: VolumeEngine,
         report: Callable[[bool], None],
     ) -> None:
         self._pid = pid
+        self._image = image
         self._names = names
         self._folders = folders
         self._volumes = volumes
@@ -71,7 +73,7 @@ class _Watch:
             pause = min(pause * 1.2, _LONGEST_PAUSE)
             if not (self._has_reported or await self._has_written()):
                 continue
-            listens = await asyncio.to_thread(is_open_to_clients, self._pid)
+            listens = await asyncio.to_thread(is_open_to_clients, self._pid, self._image)
             if listens or not self._has_reported:
                 self._report(not listens)
                 self._has_reported = True

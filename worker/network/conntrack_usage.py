@@ -34,6 +34,7 @@ class ConntrackUsage:
             return ()
         message = (
             f"the connection tracking table of {limit} entries is nearly full, so new connections may be dropped: "
-            f"run `sysctl net.netfilter.nf_conntrack_max={4 * limit}`, and add this setting to /etc/sysctl.d"
+            f"run `sysctl net.netfilter.nf_conntrack_max={4 * limit}`. To keep it after a reboot, add the setting to "
+            "/etc/sysctl.d, and the module nf_conntrack to /etc/modules-load.d"
         )
         return (NodeReport(ReportCode.HOST, message),)

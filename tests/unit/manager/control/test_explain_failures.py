@@ -107,6 +107,13 @@ def failures(explanation: Explanation) -> dict[str, str]:
             "--with-registry-auth; to pull each image only once for all nodes: pyswarm update --image-cache on",
         ),
         (
+            "image app is not on this node and cannot be pulled: error from registry: You have reached your "
+            "unauthenticated pull rate limit.",
+            TaskState.REJECTED,
+            "vm has reached the registry's rate limit: wait, or raise the limit with `docker login` and "
+            "--with-registry-auth; to pull each image only once for all nodes: pyswarm update --image-cache on",
+        ),
+        (
             "this node cannot set up network back: Pool overlaps with other one on this address space",
             TaskState.FAILED,
             "solve this problem, or keep the service's tasks off this node: "

@@ -56,6 +56,16 @@ async def test_temporary_server_and_port_mapper_cause_no_early_check(monkeypatch
     assert [len(phases) async for _ in turns] == [0]
 
 
+@pytest.mark.parametrize(("image", "remaining"), [("influxdb:2", [0]), ("shop", [1, 0])])
+async def test_port_of_a_setup_counts_only_for_its_image(monkeypatch, image, remaining):
+    phases = [[("::", 9999)], [("::", 8086)]]
+    monkeypatch.setattr("worker.listeners.listeners_of", lambda pid: phases.pop(0))
+    spec = TaskSpec(ContainerSpec(image=image), service_labels={START_PERIOD: f"{PERIOD}ns"})
+    config = {"Healthcheck": {"Test": ["CMD", "true"]}, "Volumes": {"/data": {}}, "ExposedPorts": {"8086/tcp": {}}}
+    plan = early_plan(spec, config, effective_check(spec, config), has_start_interval=True)
+    assert [len(phases) async for _ in plan._replace(interval=1).turns(1, lambda: not phases)] == remaining
+
+
 def test_start_interval_works_on_an_engine_without_one():
     own = HealthCheck(("CMD", "true"), start_period=PERIOD, start_interval=2 * SECOND)
     spec = TaskSpec(ContainerSpec(health_check=own))

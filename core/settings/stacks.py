@@ -2,14 +2,28 @@
 
 from collections.abc import Iterable, Mapping
 
-from core.limits import MAX_SERVICE_NAME
+from core.errors import InvalidArgument
+from core.limits import MAX_DATA, MAX_SERVICE_NAME
 from core.settings.labels import STACK
+from core.units import format_size
 
 _LONGEST_PREFIX = MAX_SERVICE_NAME - 7
 """A service's name that is too long is cut to this length, and gets a hash."""
 
 VARIABLE_NAME = r"[\w.\[\]-]+"
 """The pattern of a name in `.env`, and of a stored variable."""
+_MAX_SIZE = MAX_DATA["secret"]
+_MAX_VARIABLES = 2_000
+
+
+def check_size(variables: Mapping[str, str]) -> None:
+    """Raise InvalidArgument if a stack cannot store these variables."""
+    size = sum(len(f"{name}={value}".encode(errors="replace")) for name, value in variables.items())
+    if size > _MAX_SIZE or len(variables) > _MAX_VARIABLES:
+        raise InvalidArgument(
+            f"a stack can have {_MAX_VARIABLES} variables with {format_size(_MAX_SIZE)} in total: store large values "
+            "with `pyswarm secret create`"
+        )
 
 
 def has_prefix(stack: str, name: str) -> bool:

@@ -4,17 +4,13 @@ import re
 from collections.abc import Collection, Mapping
 
 from core.errors import AlreadyExists, InvalidArgument
-from core.limits import MAX_DATA
 from core.model import Environment
-from core.settings.stacks import VARIABLE_NAME
-from core.units import format_size
+from core.settings.stacks import VARIABLE_NAME, check_size
 from core.words import shortened
 from manager.state.store import Transaction, View
 from manager.teams.quota import within_quota
 
 _STACK = re.compile(r"[a-zA-Z0-9][\w.-]{0,62}", re.ASCII)
-_MAX_SIZE = MAX_DATA["secret"]
-_MAX_VARIABLES = 2_000
 
 
 def variables_of(view: View, stack: str) -> Mapping[str, str]:
@@ -56,12 +52,7 @@ def _refuse_other_values(stack: str, stored: Mapping[str, str], values: Mapping[
 def _check(stack: str, variables: Mapping[str, str]) -> None:
     if not _STACK.fullmatch(stack):
         raise InvalidArgument("invalid stack name: use up to 63 letters, digits, `-` and `_`")
-    size = sum(len(f"{name}={value}".encode()) for name, value in variables.items())
-    if size > _MAX_SIZE or len(variables) > _MAX_VARIABLES:
-        raise InvalidArgument(
-            f"a stack can have {_MAX_VARIABLES} variables with {format_size(_MAX_SIZE)} in total: store large values "
-            "with `pyswarm secret create`"
-        )
+    check_size(variables)
     for name, value in variables.items():
         if not re.fullmatch(VARIABLE_NAME, name):
             raise InvalidArgument("invalid variable name: use letters, digits and `_`")

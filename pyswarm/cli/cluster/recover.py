@@ -31,7 +31,6 @@ from pyswarm.client.volumes import VOLUMES
 from pyswarm.common import api
 
 _LONGEST_LIST = 300
-_LARGEST_FILE = 1 << 20
 
 
 @command(
@@ -115,9 +114,7 @@ def _read_credentials(source: str, yes: bool) -> str:
     if source == STDIN and not yes:
         raise click.UsageError("with `--credentials -`, the question cannot be answered: add --yes")
     text = (
-        read_all(sys.stdin.buffer, "the credentials")
-        if source == STDIN
-        else read_text(Path(source), "the credentials", _LARGEST_FILE)
+        read_all(sys.stdin.buffer, "the credentials") if source == STDIN else read_text(Path(source), "the credentials")
     )
     try:
         backup_credentials.parse(text.encode())

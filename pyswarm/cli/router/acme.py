@@ -76,7 +76,7 @@ def acme_changes(given: Mapping[str, FlagValue], current: api.AcmeSettings) -> a
         if values[flag]:
             changes[list_key] = [item for item in values[flag] if item != _NONE]
     if changes.get("CA"):
-        text = read_text(Path(changes["CA"]), "the root certificate", 1 << 20)
+        text = read_text(Path(changes["CA"]), "the root certificate")
         changes["CA"] = text.encode("ascii", "ignore").decode() or "\n"  # comments may have other characters
     if "DNSEnv" in changes:
         changes["DNSEnv"] = [parse_env(item) for item in changes["DNSEnv"]]

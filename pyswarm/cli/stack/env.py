@@ -10,7 +10,7 @@ from pathlib import Path
 import click
 
 from core.errors import InvalidArgument
-from core.settings.stacks import VARIABLE_NAME
+from core.settings.stacks import VARIABLE_NAME, check_size
 from core.words import pluralize, shortened
 from pyswarm.cli.output.printing import print_text, print_warnings
 from pyswarm.cli.parsing.commands import Group, command
@@ -22,7 +22,7 @@ from pyswarm.client.compose.project import read_file, with_dot_env
 from pyswarm.client.compose.reader import shown
 from pyswarm.client.connection import Client
 from pyswarm.client.environments import change_variables, stored_variables
-from pyswarm.client.inputs.files import read_all
+from pyswarm.client.inputs.files import MAX_PROJECT_FILE, read_all
 
 env = Group(
     "env",
@@ -43,7 +43,7 @@ env = Group(
 @click.option("--overwrite", is_flag=True, help="Also replace stored variables that have other values.")
 @click.pass_obj
 def import_file(client: Client, file: str, stack: str, overwrite: bool) -> None:
-    text = read_all(sys.stdin.buffer, "the variables") if file == "-" else read_file(file)
+    text = read_all(sys.stdin.buffer, "the variables", MAX_PROJECT_FILE) if file == "-" else read_file(file)
     found = assignments(text, shown(file), {}, os.environ)
     values = {item.name: _complete_value(item) for item in found}
     if not values:
@@ -112,6 +112,7 @@ def export(client: Client, stack: str) -> None:
 
 
 def _store(client: Client, stack: str, values: Mapping[str, str], overwrites: bool) -> None:
+    check_size(values)
     before = stored_variables(client, stack)
     changed = {name: value for name, value in values.items() if before.get(name) != value}
     if not changed:

@@ -22,7 +22,7 @@ from pyswarm.client.compose.repeats import once_each
 from pyswarm.client.compose.unsupported import check
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.deployment.options import DeployOptions
-from pyswarm.client.inputs.files import read_all
+from pyswarm.client.inputs.files import MAX_PROJECT_FILE, read_all
 from pyswarm.client.lookups import objects_of
 from pyswarm.common import api
 
@@ -135,7 +135,7 @@ def read_stack(
 
 def read_piped(given: Mapping[str, FlagValue]) -> str:
     """Return the file on standard input, if a flag names it. That may take long, so read the cluster's state later."""
-    return read_all(sys.stdin.buffer, "the compose file") if "-" in _paths(given) else ""
+    return read_all(sys.stdin.buffer, "the compose file", MAX_PROJECT_FILE) if "-" in _paths(given) else ""
 
 
 def warn_of_mistaken_stack(client: Client, files: Stack) -> None:

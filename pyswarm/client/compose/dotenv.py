@@ -12,16 +12,19 @@ Messages name a line by its number, because its text may be secret.
 import re
 from collections import ChainMap
 from collections.abc import Callable, Iterator, Mapping
+from itertools import count
 from typing import NamedTuple
 
 from core.settings.stacks import VARIABLE_NAME
 from pyswarm.client.compose.document import Place, StackError
-from pyswarm.client.compose.interpolation import MalformedVariable, Substitution, VariableError
+from pyswarm.client.compose.interpolation import MAX_VARIABLES, MalformedVariable, Substitution, VariableError
 
 _BLANK = "[\t\v\f\r \x85\xa0]*"
-_GAP = re.compile(r"(?:\s+|#[^\n]*)*")
+_COMMENT_OR_START = re.compile(r"#[^\n]*|(\S)")
+"""No pattern repeats a group, because `re` would need memory for each repetition."""
 _NAME = re.compile(rf"(?:export[\t\f\r ]+)?(?P<name>{VARIABLE_NAME}){_BLANK}(?:(?P<separator>[=:]){_BLANK}|(?=\n)|\Z)")
-_VALUE = re.compile(r""""((?:\\.|[^"\\])*)"|'((?:\\.|[^'\\])*)'|(?!["'])([^\n]*)""", re.DOTALL)
+_PAIR_OR_QUOTE = re.compile(r"""\\.|["']""", re.DOTALL)
+_REST_OF_LINE = re.compile(r"[^\n]*")
 _PAIR = re.compile(r"\\(.)", re.DOTALL)
 _ESCAPE = re.compile(r'\\(?:([abfnrtv$"\\])|0([0-9]{0,3}))')
 _ESCAPES = dict(zip('abfnrtv"\\', '\a\b\f\n\r\t\v"\\', strict=True)) | {"$": "$$"}
@@ -69,9 +72,14 @@ def assignments(
     substitution = Substitution(ChainMap(dict(variables), own, dict(earlier)))
     found: list[Assignment] = []
     position, counted, line = 0, 0, 1
-    while (gap := _GAP.match(text, position)) and gap.end() < len(text):
-        line += text.count("\n", counted, gap.end())
-        counted = gap.end()
+    for number in count(1):
+        start = _next_start(text, position)
+        if start is None:
+            break
+        line += text.count("\n", counted, start)
+        counted = start
+        if number > MAX_VARIABLES:
+            raise StackError(Place(file, line), "", f"the file has more than {MAX_VARIABLES} variables")
         try:
             assignment, position = _assignment(text, counted, Place(file, line), variables, substitution)
         except MalformedLine as error:
@@ -100,6 +108,20 @@ def _escaped(character: re.Match[str]) -> str:
     return "\\" + next(letters, f"0{ord(character[0]):03o}")
 
 
+def _next_start(text: str, position: int) -> int | None:
+    """Return the position of the next character that is neither white space nor in a comment."""
+    return next((found.start() for found in _COMMENT_OR_START.finditer(text, position) if found[1]), None)
+
+
+def _written_value(text: str, position: int) -> str | None:
+    """Return the value at `position`, with its quotes; None if the closing quote is missing."""
+    if not text.startswith(('"', "'"), position):
+        return next(_REST_OF_LINE.finditer(text, position))[0]
+    ends = (found.end() for found in _PAIR_OR_QUOTE.finditer(text, position + 1) if found[0] == text[position])
+    end = next(ends, None)
+    return None if end is None else text[position:end]
+
+
 def _assignment(
     text: str, position: int, place: Place, variables: Mapping[str, str], substitution: Substitution
 ) -> tuple[Assignment, int]:
@@ -110,27 +132,26 @@ def _assignment(
     name = start["name"]
     if not start["separator"]:
         return Assignment(place, name, variables.get(name), None), start.end()
-    written = _VALUE.match(text, start.end())
+    written = _written_value(text, start.end())
     if written is None:
         raise MalformedLine(place, "", "a closing quote is missing")
-    in_double_quotes, in_quotes, plain = written.groups()
-    if in_quotes is not None:
-        return Assignment(place, name, _unquoted(in_quotes, "'"), written[0]), written.end()
-    if plain is not None:
-        value = plain.partition(" #")[0].rstrip()
+    end = start.end() + len(written)
+    if written.startswith("'"):
+        return Assignment(place, name, _unquoted(written), written), end
+    if written.startswith('"'):
+        value = _ESCAPE.sub(_unescaped, _unquoted(written))
     else:
-        value = _ESCAPE.sub(_unescaped, _unquoted(in_double_quotes, '"'))
+        value = written.partition(" #")[0].rstrip()
     try:
         value = substitution.apply(value)
     except VariableError as error:
         raise (MalformedLine if isinstance(error, MalformedVariable) else StackError)(place, "", str(error)) from None
-    return Assignment(
-        place, name, value, written[0], bool(substitution.missing), bool(substitution.found)
-    ), written.end()
+    return Assignment(place, name, value, written, bool(substitution.missing), bool(substitution.found)), end
 
 
-def _unquoted(text: str, quote: str) -> str:
-    return _PAIR.sub(lambda pair: quote if pair[1] == quote else pair[0], text)
+def _unquoted(written: str) -> str:
+    quote = written[0]
+    return _PAIR.sub(lambda pair: quote if pair[1] == quote else pair[0], written[1:-1])
 
 
 def _unescaped(escape: re.Match[str]) -> str:

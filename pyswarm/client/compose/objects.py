@@ -27,11 +27,14 @@ def file_bodies(stack: Stack, name: str, kind: str) -> list[api.SecretSpec]:
         definition = Section(table, f"{kind}.{key}")
         if is_external(definition) or key in only_for_builds:
             continue
-        data, limit = _data(definition, stack), MAX_DATA[kind.removesuffix("s")]
+        limit = MAX_DATA[kind.removesuffix("s")]
+        data = _data(definition, stack, limit)
+        if len(data) >= limit:
+            definition.fail("", f"the data is too long: it must have less than {limit} bytes")
         if kind == "configs" and any(key in pages_of_routes(service) for service in stack.services.values()):
             _check_page(definition, key, data)
-        if not 0 < len(data) < limit:
-            definition.fail("", f"the data has {len(data)} bytes: it needs at least 1, and less than {limit}")
+        if not data:
+            definition.fail("", "the data has 0 bytes: it needs at least 1")
         body: api.SecretSpec = {
             "Name": object_name(name, key, definition),
             "Labels": labelled(name, definition.mapping("labels")),
@@ -56,7 +59,7 @@ def _sources(users: list[Section], kind: str) -> set[str]:
     return {reference.text("source") for user in users for reference in user.sections(kind)}
 
 
-def _data(definition: Section, stack: Stack) -> bytes:
+def _data(definition: Section, stack: Stack, limit: int) -> bytes:
     if "content" in definition:
         return definition.text("content").encode()
     if variable := definition.text("environment"):
@@ -67,6 +70,7 @@ def _data(definition: Section, stack: Stack) -> bytes:
     if not definition.text("file"):
         definition.fail("", "the data is missing: add `file:`, or `external: true` if the cluster has it already")
     try:
-        return Path(definition.text("file")).read_bytes()
+        with Path(definition.text("file")).open("rb") as file:
+            return file.read(limit)
     except OSError as error:
         definition.fail("file", f"cannot read {definition.text('file')}: {error.strerror or error}")

@@ -8,11 +8,10 @@ from typing import NamedTuple
 
 from core.errors import InvalidArgument
 from pyswarm.client.compose.discovery import NoProject, standard_files
-from pyswarm.client.compose.document import MAX_LENGTH
 from pyswarm.client.compose.dotenv import MalformedLine, assignments
 from pyswarm.client.compose.readings import Readings
 from pyswarm.client.compose.stored import NOT_INTERPOLATED, StoredVariables, require_inside
-from pyswarm.client.inputs.files import read_text
+from pyswarm.client.inputs.files import MAX_PROJECT_FILE, read_text
 
 _FILES = "COMPOSE_FILE"
 
@@ -153,7 +152,7 @@ def read_file(path: str) -> str:
     """Return the text of one of the project's files. Raises InvalidArgument."""
     if "\0" in path:
         raise InvalidArgument(f"cannot read {path!r}: a path cannot have a null character")
-    return read_text(Path(path), max_size=2 * MAX_LENGTH)
+    return read_text(Path(path), max_size=MAX_PROJECT_FILE)
 
 
 def _real(path: str) -> Path:

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from core.errors import InvalidArgument, PyswarmError
-from pyswarm.client.inputs.files import read_text
+from pyswarm.client.inputs.files import MAX_PROJECT_FILE, read_text
 
 _HOW = "write the line like KEY=VALUE"
 
@@ -17,7 +17,7 @@ class EnvFileError(PyswarmError):
 def read_env_file(path: str) -> list[str]:
     """Return the variables in the file at `path` as `KEY=VALUE`. Raises EnvFileError."""
     try:
-        text = read_text(Path(path))
+        text = read_text(Path(path), max_size=MAX_PROJECT_FILE)
     except InvalidArgument as error:
         raise EnvFileError(error.message) from None
     return [f"{name}={value}" for name, value in variables_by_line(text, path, os.environ).values()]

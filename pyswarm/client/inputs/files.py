@@ -1,4 +1,4 @@
-"""Reads text from files and from standard input."""
+"""Reads text from files and from standard input. Each has a limit, and no more than that is read."""
 
 import codecs
 from pathlib import Path
@@ -7,8 +7,13 @@ from typing import BinaryIO
 from core.errors import InvalidArgument
 from core.text import decode_text
 
+MAX_PROJECT_FILE = 8 << 20
+"""In bytes, for compose files and env files."""
+_MAX_SIZE = 1 << 20
+"""In bytes, for keys, certificates, passwords and the like."""
 
-def read_text(path: Path, what: str = "", max_size: int = -1) -> str:
+
+def read_text(path: Path, what: str = "", max_size: int = _MAX_SIZE) -> str:
     """Return the text with line feeds as line ends.
 
     The file is UTF-8, or UTF-16 with a byte-order mark. Raises InvalidArgument if the file cannot be read, is not text
@@ -17,17 +22,15 @@ def read_text(path: Path, what: str = "", max_size: int = -1) -> str:
     named = f"{what} from {path}" if what else str(path)
     try:
         with path.open("rb") as file:
-            data = file.read(max_size + 1 if max_size >= 0 else -1)
+            data = file.read(max_size + 1)
     except OSError as error:
         raise InvalidArgument(f"cannot read {named}: {error.strerror or error}") from None
-    if 0 <= max_size < len(data):
-        raise InvalidArgument(f"cannot read {named}: it is longer than {max_size >> 20} MiB")
-    return decode_text(data, named)
+    return _decoded(data, named, max_size)
 
 
-def read_all(stream: BinaryIO, what: str) -> str:
+def read_all(stream: BinaryIO, what: str, max_size: int = _MAX_SIZE) -> str:
     """Return the whole text. Encodings and errors are the same as in `read_text`."""
-    return decode_text(stream.read(), f"{what} from standard input")
+    return _decoded(stream.read(max_size + 1), f"{what} from standard input", max_size)
 
 
 def read_line(stream: BinaryIO, what: str) -> str:
@@ -35,8 +38,14 @@ def read_line(stream: BinaryIO, what: str) -> str:
 
     Encodings and errors are the same as in `read_text`.
     """
-    data = stream.readline()
+    data = stream.readline(_MAX_SIZE + 1)
     if data.startswith(codecs.BOM_UTF16_LE):
         # In UTF-16, a line feed has two bytes, but `readline` stops after the first byte.
         data += stream.read(1)
-    return decode_text(data, f"{what} from standard input").partition("\n")[0]
+    return _decoded(data, f"{what} from standard input", _MAX_SIZE).partition("\n")[0]
+
+
+def _decoded(data: bytes, named: str, max_size: int) -> str:
+    if len(data) > max_size:
+        raise InvalidArgument(f"cannot read {named}: it is longer than {max_size >> 20} MiB")
+    return decode_text(data, named)

@@ -8,7 +8,6 @@ from core.errors import InvalidArgument
 from pyswarm.client.inputs.files import read_text
 
 _SECCOMP = "seccomp="
-_MAX_PROFILE = 1 << 20
 
 
 def parse_security_option(text: str, folder: Path = Path()) -> str:
@@ -21,7 +20,7 @@ def parse_security_option(text: str, folder: Path = Path()) -> str:
     if path in (text, "unconfined", "builtin"):
         return text
     try:
-        profile = json.loads(read_text(folder / path, "the seccomp profile", _MAX_PROFILE))
+        profile = json.loads(read_text(folder / path, "the seccomp profile"))
     except (ValueError, RecursionError):
         profile = None
     if not isinstance(profile, dict):

@@ -664,6 +664,7 @@ class Route(_message.Message):
     COMPRESS_FIELD_NUMBER: _builtins.int
     PAGE_FIELD_NUMBER: _builtins.int
     HOLD_FIELD_NUMBER: _builtins.int
+    RATE_FIELD_NUMBER: _builtins.int
     host: _builtins.str
     path: _builtins.str
     port: _builtins.int
@@ -678,6 +679,7 @@ class Route(_message.Message):
     compress: _builtins.bool
     page: _builtins.str
     hold: _builtins.int
+    rate: _builtins.str
     @_builtins.property
     def redirects(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -703,10 +705,11 @@ class Route(_message.Message):
         compress: _builtins.bool = ...,
         page: _builtins.str = ...,
         hold: _builtins.int = ...,
+        rate: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow", b"allow", "check", b"check", "compress", b"compress", "headers", b"headers", "hold", b"hold", "host", b"host", "idempotent", b"idempotent", "page", b"page", "password", b"password", "path", b"path", "port", b"port", "protocol", b"protocol", "redirects", b"redirects", "sticky", b"sticky", "strip", b"strip", "tls", b"tls"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow", b"allow", "check", b"check", "compress", b"compress", "headers", b"headers", "hold", b"hold", "host", b"host", "idempotent", b"idempotent", "page", b"page", "password", b"password", "path", b"path", "port", b"port", "protocol", b"protocol", "rate", b"rate", "redirects", b"redirects", "sticky", b"sticky", "strip", b"strip", "tls", b"tls"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

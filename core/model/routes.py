@@ -39,6 +39,8 @@ class Route:
     """The name of the config with the page for maintenance, and for the time without a task."""
     hold: int = DEFAULT_HOLD
     """How long (ns) a request may wait between a planned stop of the last task and its successor; 0 for no wait."""
+    rate: str = ""
+    """The most requests of one client on one router, such as `20/m`. If empty, there is no limit."""
 
     @property
     def key(self) -> str:

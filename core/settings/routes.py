@@ -54,6 +54,9 @@ MAX_PATH = 255
 MAX_HELD = 1_000
 """The maximum number of a route's requests that one router holds during a planned stop."""
 LONGEST_HOLD = 600 * SECOND
+RATE_UNITS = {"s": 1, "m": 60, "h": 3600}
+"""The seconds of each unit in `Route.rate`."""
+RATE = re.compile(rf"[1-9][0-9]{{0,5}}/[{''.join(RATE_UNITS)}]")
 
 _NAME = re.compile(r"[A-Za-z0-9_-]{1,63}")
 _HOST_LABEL = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")
@@ -94,7 +97,7 @@ def valid_routes(labels: Mapping[str, str]) -> tuple[Route, ...]:
 
 def level_for(route: Route) -> int:
     """Return the first feature level that knows all settings of the route."""
-    if route.hold != DEFAULT_HOLD:
+    if route.hold != DEFAULT_HOLD or route.rate:
         return LEVEL_0_7
     if route.strip or route.headers or route.compress or route.page:
         return LEVEL_0_6
@@ -333,6 +336,12 @@ def _hold(text: str) -> int:
     return duration(f"use a duration from 1s to 10m, or {OFF}", text, "hold", most=LONGEST_HOLD)
 
 
+def _rate(text: str) -> str:
+    if not RATE.fullmatch(text.lower()):
+        raise invalid("rate", text, "use 1 to 999999 requests in a second, minute or hour, such as 5/s, 20/m or 100/h")
+    return text.lower()
+
+
 def _protocol(text: str) -> str:
     if text not in (HTTP, HTTPS, H2C, "grpc"):
         raise invalid("protocol", text, f"use {HTTP} (also for WebSocket), {HTTPS}, {H2C} or grpc")
@@ -382,6 +391,7 @@ _TABLE = (
     Setting("compress", partial(boolean, what="compress"), "", default="false"),
     Setting("page", _page, "config"),
     Setting("hold", _hold, "duration", default=hold_text(DEFAULT_HOLD)),
+    Setting("rate", _rate, "rate"),
 )
 SETTINGS = {row.label: row for row in _TABLE}
 """By their keys, which are the ends of their labels."""

@@ -67,7 +67,7 @@ FIELDS: dict[type, Fields] = {
     model.PortConfig: Fields("name protocol target_port publish_mode host_ip", "published_port"),
     model.ServiceDependency: Fields("condition required", "service"),
     Route: Fields(
-        "path port protocol sticky allow idempotent check strip headers compress hold",
+        "path port protocol sticky allow idempotent check strip headers compress hold rate",
         "host redirects tls password page",
     ),
     model.NetworkSpec: Fields(

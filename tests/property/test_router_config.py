@@ -64,6 +64,7 @@ ROUTES = st.builds(
     compress=st.booleans(),
     page=texts("page"),
     hold=st.integers(-1, 2**63 - 1),
+    rate=texts("", "20/m"),
 )
 SERVERS = st.builds(
     RouteServer,
@@ -113,6 +114,7 @@ ENTRY = (
     rf"|{HOST}:normal({URL_PATH}) \2|[0-9a-f]{{32}}_(8|32)_[0-9A-F]* 1"
     rf"|{HOST}:{URL_PATH} ({BACKEND})?\|1?\|[0-9a-f]*\|({URL_PATH})?\|({URL_PATH})?\|({HOST})?\|[0-9a-f]*"
     rf"\|({BACKEND})?\|[0-9a-f]*\|({URL_PATH})?\|({URL_PATH})?\|1?\|(:[0-9a-f]+)?\|[0-9a-f]*\|(\d+/[\w-]+)?"
+    r"\|(\d+/[smh]/[0-9a-f]+)?"
     r"|:[0-9a-f]{32}:[\w-]+: ([A-Za-z0-9+/=]+|-)"
 )
 

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from core.model.router_messages import RouterSettings
 from core.settings.proxy_protocol import DRAINED
 from core.settings.routes import CHALLENGE_PATH, H2C, HEALTH_PATH, HTTPS, LOCAL_HEALTH_PATH
-from worker.router import holding, sampling, streams
+from worker.router import holding, rate_limits, sampling, streams
 from worker.router.layout import PEERS, Layout, Server, networks_of
 
 CONFIG_FOLDER, SOCKET_FOLDER = "config", "sockets"
@@ -228,12 +228,14 @@ _RELAYED = f"""\
   use-server %[so_name]-balancer if is_balancer !{{ dst {_HAND_OVER_ADDRESS} }}
   use-server %[so_name] if TRUE
 """
+# The mask turns `::ffff:203.0.113.7`, from a balancer with one socket for both IP versions, into an IPv4 address.
 _FOR_BALANCERS = f"""\
   bind unix@{SOCKET_FOLDER}/relayed-http name http mode 600 accept-proxy
   bind unix@{SOCKET_FOLDER}/relayed-https name https mode 600 {_TLS} accept-proxy
   bind unix@{SOCKET_FOLDER}/relayed-drained name http id 105 mode 600 accept-proxy
   acl is_drained so_id 105
   tcp-request connection expect-proxy layer4 if is_balancer
+  tcp-request session set-src src,ipmask(32,128)
 """
 
 # Most requests take this fast path, and skip all further rules.
@@ -270,7 +272,7 @@ _FIND_ROUTE = f"  http-request set-var(req.route) var(req.site),concat(,req.path
 # `txn.route` exists only for a route with a field from `fallback` on, so that the others can skip the rules for these.
 _NORMAL_PATH = r"""regsub('";[^/]*"',,g),url_dec,regsub('"[;?#][^/]*"',,g),concat(/),regsub('"[/\\x5c]+"',/,g),lower"""
 _ROUTING = rf"""  http-request deny deny_status 404 unless {{ var(req.route) -m found }}
-  http-request set-var(txn.route) var(req.route) unless {{ var(req.route) -m end |||||||| }}
+  http-request set-var(txn.route) var(req.route) unless {{ var(req.route) -m end ||||||||| }}
   acl ambiguous var(req.path) -m reg -i '%00|;[^/]*(%2f|%5c|\x5c)'
   acl ambiguous var(req.normal) -m sub /../ /./
   acl ambiguous var(req.site),concat(normal,req.normal),map_beg({MAP}),strcmp(req.expected),bool -m bool
@@ -314,7 +316,7 @@ _KNOWN_LOGIN = """\
 """
 _NEW_LOGIN = """\
   http-request auth realm Restricted if has_password !is_accepted
-  http-request track-sc0 var(req.login) table logins if has_password
+  http-request track-sc0 var(req.login) table logins if { var(req.guesser) -m found }
 """
 
 # Images count only in the folders of bundlers, because elsewhere they may be uploads that the new version hides.
@@ -413,6 +415,7 @@ def files_of(layout: Layout) -> dict[str, str]:
         f"defaults\n{defaults}",
         *_passing_backends(),
         _LOGINS,
+        rate_limits.TABLES,
         sampling.TABLES,
         _lines(_user_lists(layout)),
         _LISTENERS,
@@ -432,8 +435,11 @@ def files_of(layout: Layout) -> dict[str, str]:
         page_rules,
         _DEFAULT_MAINTENANCE,
         _KNOWN_LOGIN,  # after the redirects, so that no browser sends a password without TLS
+        rate_limits.BEFORE_HASH,
         _lines(map(_login_rule, layout.user_lists)),
+        rate_limits.AFTER_HASH,
         _NEW_LOGIN,
+        rate_limits.route_rules(),
         streams.RULES,
         _FORWARDING,
         _RESPONSES,

@@ -31,7 +31,7 @@ end
 
 -- Returns the backend, the longest wait and the stopped task of a route's entry; nothing if it has no hold.
 local function parse(route)
-  return string.match(route or "", "^(route%d+)/.*|(%d+)/([%w_-]+)$")
+  return string.match(route or "", "^(route%d+)/.*|(%d+)/([%w_-]+)|[^|]*$")
 end
 
 local function hold_of(backend, task)

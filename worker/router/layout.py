@@ -10,7 +10,7 @@ cannot match each other's inputs:
 | `HOST:SCHEME:` | `_Target.backend`, if all such requests go there without further rules |
 | `HOST::` | `HOST:` |
 | `HOST:/PATH/` | the fields of `_Target`, separated by vertical bars |
-| `HOST:normal/path/` | the path in lower case; only for hosts with an allow-list or a password |
+| `HOST:normal/path/` | the path in lower case; only for hosts with an allow-list, a password or a rate |
 | `HOST:no-acme` | present if the host's services get the requests of ACME challenges |
 | `LIST_LENGTH_PREFIX` | present if the allow-list has the addresses whose hex digits have this length and prefix |
 | `:DIGEST:NAME:` | the value of a response header; see `headers.py` |
@@ -32,7 +32,7 @@ from core.model.router_messages import RoutedService, RouteError, RouterSettings
 from core.model.routes import Maintenance, Route
 from core.settings.passwords import as_configured, parse_users
 from core.settings.route_responses import MAX_PAGE
-from core.settings.routes import AUTO, H2C, HTTPS, MAX_CLUSTER_ROUTES, MAX_PATH, OFF
+from core.settings.routes import AUTO, H2C, HTTPS, MAX_CLUSTER_ROUTES, MAX_PATH, OFF, RATE
 from core.words import shortened
 from worker.router.headers import headers_of
 
@@ -108,6 +108,19 @@ class _Target(NamedTuple):
     page: str = ""
     hold: str = ""
     """`MILLISECONDS/STOPPED_TASK` while requests wait; see `holding.py`."""
+    rate: str = ""
+    """`REQUESTS/UNIT/COUNTER`; see `rate_limits.py`."""
+
+
+class _Guards(NamedTuple):
+    allow: tuple[str, ...] = ()
+    password: str = ""
+    rate: str = ""
+    """In the form of `_Target.rate`."""
+
+    def or_else(self, other: "_Guards") -> "_Guards":
+        """Return these guards, and those of `other` for each kind that is missing."""
+        return _Guards(self.allow or other.allow, self.password or other.password, self.rate or other.rate)
 
 
 class _Served(NamedTuple):
@@ -119,6 +132,7 @@ class _Served(NamedTuple):
     fallback_strips: bool
     page: str
     hold: str
+    service_id: str
 
 
 def layout_of(
@@ -181,6 +195,7 @@ def layout_of(
                 fallback_strips=key in fallbacks and fallbacks[key][0].strip,
                 page=digests.get(route.page, ""),
                 hold=holds[owner, key],
+                service_id=owner,
             )
             for (owner, key), route in paths.values()
         ]
@@ -254,6 +269,8 @@ def _problem(route: Route, taken: Mapping[str, Mapping[str, object]]) -> str:
         return "its path is invalid"
     if not _is_port(route.port):
         return "its port is invalid"
+    if route.rate and not RATE.fullmatch(route.rate):
+        return "its rate is invalid"
     return "another route has the same host and path" if route.path in taken.get(route.host, ()) else ""
 
 
@@ -356,17 +373,18 @@ def _host_entries(host: str, routes: Sequence[_Served], settings: RouterSettings
     if all(item.route.tls != AUTO for item in routes):
         entries[f"{host}:no-acme"] = "1"
     has_paths = any(item.route.path != "/" for item in routes)
-    is_guarded = has_paths and any(item.route.allow or item.route.password for item in routes)
-    for route, backend, fallback, maintenance, fallback_strips, page, hold in routes:
+    is_guarded = has_paths and any(_has_guards(item.route) for item in routes)
+    for path, served, guards in _paths(routes):
+        route, backend, fallback, maintenance, fallback_strips, page, hold, _ = served
         headers = headers_of(route.headers)
-        prefix = route.path.removesuffix("/") + "/"
+        prefix = path.removesuffix("/") + "/"
         target = _Target(
             backend=backend,
             needs_tls=_needs_tls(route, settings),
-            allow_list=_allow_list(route.allow).name if route.allow else "",
+            allow_list=_allow_list(guards.allow).name if guards.allow else "",
             cookie_path=route.path if route.sticky else "",
             normal_path=prefix.lower() if has_paths else "",
-            user_list=_user_list(route.password) if route.password else "",
+            user_list=_user_list(guards.password) if guards.password else "",
             fallback=fallback,
             maintenance=_allow_list(maintenance.allow).name if maintenance else "",
             stripped=route.path if route.strip else "",
@@ -375,6 +393,7 @@ def _host_entries(host: str, routes: Sequence[_Served], settings: RouterSettings
             headers=headers.prefix,
             page=page,
             hold=hold,
+            rate=guards.rate,
         )
         entries[f"{host}:{prefix}"] = "|".join(target)
         entries.update(headers.entries)
@@ -389,6 +408,47 @@ def _host_entries(host: str, routes: Sequence[_Served], settings: RouterSettings
         if maintenance:
             entries.update(_allow_list(maintenance.allow).entries)
     return entries
+
+
+def _paths(routes: Sequence[_Served]) -> Iterator[tuple[str, _Served, _Guards]]:
+    """Yield the prefixes of a host's entries, each with its route and what clients must pass there.
+
+    A route with `strip` reaches all paths of its port. So the guards of `/admin` also apply to `/api/admin`.
+    """
+    taken = {item.route.path for item in routes}
+    for item in routes:
+        route, own = item.route, _guards_of(item.route)
+        others = _others_on_port(item, routes) if route.strip else []
+        if not any(map(_has_guards, others)):
+            yield route.path, item, own
+            continue
+        root = next((_guards_of(other) for other in others if other.path == "/"), _Guards())
+        yield route.path, item, own.or_else(root)
+        for other in others:
+            path = route.path + other.path
+            if other.path != "/" and _longest_prefix(path, taken) == route.path:
+                yield path, item, _guards_of(other).or_else(own)
+
+
+def _others_on_port(item: _Served, routes: Sequence[_Served]) -> list[Route]:
+    """Return the routes that give the same tasks and port their paths unchanged."""
+    same = (other.route for other in routes if other.service_id == item.service_id)
+    return [route for route in same if route.port == item.route.port and not route.strip]
+
+
+def _longest_prefix(path: str, taken: Collection[str]) -> str:
+    while path and path not in taken:
+        path = path.rpartition("/")[0]
+    return path
+
+
+def _guards_of(route: Route) -> _Guards:
+    rate = f"{route.rate}/{digest(route.key.encode())[:16]}" if route.rate else ""
+    return _Guards(route.allow, route.password, rate)
+
+
+def _has_guards(route: Route) -> bool:
+    return any(_guards_of(route))
 
 
 def _user_list(secret: str) -> str:

@@ -28,6 +28,7 @@ class Route(TypedDict):
     Compress: NotRequired[bool]
     Page: NotRequired[str]
     Hold: NotRequired[int]
+    Rate: NotRequired[str]
     ServiceID: str
     ServiceName: str
     Stack: str

@@ -89,7 +89,7 @@ def _show(view: View, service: Service, route: Route, findings: list[Finding], s
         "ServiceID": service.id,
         "ServiceName": service.spec.name,
         "Stack": service.spec.labels.get(STACK, ""),
-        **omit_zero(Certificate=served, Password=route.password, Check=route.check),
+        **omit_zero(Certificate=served, Password=route.password, Check=route.check, Rate=route.rate),
         **omit_zero(Strip=route.strip, Headers=list(route.headers), Compress=route.compress, Page=route.page),
         "Hold": route.hold,
         "Answers": answers(findings),

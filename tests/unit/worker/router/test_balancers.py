@@ -77,6 +77,9 @@ async def test_only_a_named_balancer_names_the_visitor(node, haproxy, relay):
     with connected(haproxy, BALANCER, relay, header_for("2001:db8::1")) as connection:
         assert await ask(connection) == {"2001:db8::1"}
         assert await ask(connection, "/admin") == 403
+    mapped = f"PROXY TCP6 ::ffff:{VISITOR} ::ffff:127.0.0.1 4000 80\r\n".encode()
+    with connected(haproxy, BALANCER, relay, mapped) as connection:
+        assert await ask(connection, "/admin") == {VISITOR}
     for source, before in ((STRANGER, b""), (BALANCER, header_for(BALANCER))):
         with connected(haproxy, source, relay, before + header_for(VISITOR, 1)) as connection:
             assert connection.sock.recv(12) == b"HTTP/1.1 400"

@@ -132,6 +132,8 @@ class UnnamedFolders(NamedTuple):
     image_id: str = ""
     created_at: int = 0
     """When (ns) the container was created."""
+    filled_at: int = 0
+    """A time (ns) after the copy of the image's files, and before the program's start; 0 until that copy."""
 
 
 class LogEntry(NamedTuple):

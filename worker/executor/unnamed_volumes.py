@@ -33,7 +33,7 @@ from worker.volumes.disk import Disk
 from worker.volumes.interfaces import VolumeError
 from worker.volumes.rules import Copy
 from worker.volumes.storage import LocalStorage
-from worker.volumes.written_files import has_files
+from worker.volumes.written_files import Since, has_files
 
 KEEP_TIME = 7 * 24 * 3600 * SECOND
 _PASSED_ON = ".passed-on"
@@ -142,7 +142,8 @@ class UnnamedVolumes:
         return are_final
 
     async def folders_of(self, task: Task, container: Container | None) -> Mapping[str, Path]:
-        if task.id in self._tasks and task.id not in self._found and container is not None:
+        is_known = task.id in self._found and self._found[task.id].filled_at > 0
+        if task.id in self._tasks and not is_known and container is not None:
             self._found[task.id] = await self._containers.unnamed_folders(container)
         folders = self._found[task.id].by_target if task.id in self._found else {}
         return {target: folder for target, folder in folders.items() if not _is_scratch(target)}
@@ -159,8 +160,10 @@ class UnnamedVolumes:
         except TaskError as error:  # a user has removed the container or its image
             log.warning("cannot read a folder of an image", folder=target, error=str(error))
             has_image_files = True
-        # The image's files keep their times, which are before the container's creation.
-        since = found.created_at if has_image_files and not _was_passed_on(folder) else None
+        if _was_passed_on(folder) or not has_image_files:
+            since = None
+        else:
+            since = Since(found.created_at, found.filled_at or time.time_ns())
         if not await asyncio.to_thread(has_files, folder, since):
             return None
         is_snapshot = _is_store(task) and not await asyncio.to_thread(has_files, folder, since, SNAPSHOT_FILES)

@@ -4,12 +4,21 @@ import os
 from collections.abc import Collection
 from fnmatch import fnmatch
 from pathlib import Path
+from typing import NamedTuple
 
 from core.known_software import CACHE_NAMES
 
 
-def has_files(folder: Path, since: int | None = None, ignored: Collection[str] = ()) -> bool:
-    """Return whether the folder has a regular file outside of caches; with `since` (ns), one that was modified later.
+class Since(NamedTuple):
+    """The times (ns) that no file of the image has reached."""
+
+    modified: int
+    changed: int
+    """`cp -p` and `tar` set a file's modification time back, but not the time of its last change."""
+
+
+def has_files(folder: Path, since: Since | None = None, ignored: Collection[str] = ()) -> bool:
+    """Return whether the folder has a regular file outside of caches; with `since`, one that was written later.
 
     `ignored` has patterns of file names. Symbolic links are not followed. The search ends at the first such file.
     """
@@ -27,7 +36,10 @@ def has_files(folder: Path, since: int | None = None, ignored: Collection[str] =
     return False
 
 
-def _is_file(entry: os.DirEntry[str], since: int | None) -> bool:
+def _is_file(entry: os.DirEntry[str], since: Since | None) -> bool:
     if not entry.is_file(follow_symlinks=False):
         return False
-    return since is None or entry.stat(follow_symlinks=False).st_mtime_ns >= since
+    if since is None:
+        return True
+    status = entry.stat(follow_symlinks=False)
+    return status.st_mtime_ns >= since.modified or status.st_ctime_ns > since.changed

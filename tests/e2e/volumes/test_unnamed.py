@@ -55,3 +55,21 @@ def test_upload_survives_a_crash_and_a_new_image_and_gets_a_name(cluster: Cluste
     cluster.pyswarm("m1", *advice[0].split())
     wait_for("the named volume has the upload", ignoring_errors(lambda: inside("cat /uploads/file") == "photo"))
     wait_for("the finding ends", lambda: "/uploads" not in findings())
+
+
+@pytest.mark.parametrize("node", ["m1", "w1"])
+def test_file_with_an_old_time_is_passed_on(cluster: Cluster, tmp_path: Path, node: str) -> None:
+    name = f"old-{node}"
+    first_start = "touch -t 200001010000 /tmp/key; cp -p /tmp/key /modules"
+    command = ["sh", "-c", f"[ -e /modules/key ] || {{ {first_start}; }}; exec httpd -f"]
+    placement = {"constraints": [f"node.hostname=={node}"]}
+    shop = Shop(cluster, tmp_path)
+    (tmp_path / "Dockerfile").write_text(DOCKERFILE)
+    (tmp_path / "version").write_text("1")
+    shop.deploy({name: {"build": ".", "command": command, "init": True, "deploy": {"placement": placement}}}, "--prune")
+
+    first = shop.running(name)
+    cluster.host("m1").run("pyswarm", "exec", f"shop_{name}", "killall", "-9", "httpd", check=False)
+    wait_for("the next task runs", lambda: shop.running(name) - first)
+    assert "key" in cluster.pyswarm("m1", "exec", f"shop_{name}", "ls", "/modules")
+    assert "key" not in cluster.pyswarm("m1", "exec", f"shop_{name}", "ls", "/tmp")

@@ -124,8 +124,18 @@ def unnamed_folders(container: Mapping[str, Any]) -> UnnamedFolders:
         driver = request.get("VolumeOptions", {}).get("DriverConfig") or {}
         if mount.get("Driver") == "local" and not request.get("Source") and not driver.get("Options"):
             folders[target] = Path(mount["Source"])
-    created_at = int(datetime.fromisoformat(container["Created"]).timestamp() * SECOND)
-    return UnnamedFolders(folders, container["Image"], created_at)
+    return UnnamedFolders(
+        folders, container["Image"], _nanoseconds(container["Created"]), _filled_at(container["State"])
+    )
+
+
+def _filled_at(state: Mapping[str, Any]) -> int:
+    """Return `UnnamedFolders.filled_at`. The engine fills volumes at the creation, and may set `StartedAt` late."""
+    return time.time_ns() if state["Status"] == "created" else _nanoseconds(state["StartedAt"])
+
+
+def _nanoseconds(text: str) -> int:
+    return int(datetime.fromisoformat(text).timestamp() * SECOND)
 
 
 def _volume(entry: Mapping[str, Any]) -> EngineVolume:

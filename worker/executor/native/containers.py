@@ -226,7 +226,7 @@ class NativeContainers:
     async def unnamed_folders(self, container: Container) -> UnnamedFolders:
         record = _own(container).record
         folders = unnamed_folders(record.task.spec.container, record.image_config, _own(container).folder.path)
-        return UnnamedFolders(folders, record.image_id, record.created_at)
+        return UnnamedFolders(folders, record.image_id, record.created_at, _own(container).state.started_at)
 
     async def image_id(self, container: Container) -> str:
         return _own(container).record.image_id

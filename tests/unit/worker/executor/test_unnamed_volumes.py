@@ -41,7 +41,8 @@ class Node:
         return self._containers.get(task_id)
 
     async def unnamed_folders(self, container):
-        return UnnamedFolders({"/data": self.data(container)}, self._images[container.id], time.time_ns() - SECOND)
+        now = time.time_ns()
+        return UnnamedFolders({"/data": self.data(container)}, self._images[container.id], now - SECOND, now)
 
     async def pack_image_folder(self, container, path, write):
         if self._images[container.id].startswith("code:"):
@@ -65,6 +66,7 @@ class Node:
         self.unnamed.register(task)
         await self.unnamed.before_start(task, container)
         container.started = True
+        await asyncio.sleep(0.02)  # the times of files have the resolution of the kernel's tick
         return task
 
     async def start_and_write(self, image: str, name: str = "upload") -> Task:
@@ -92,6 +94,13 @@ async def test_next_task_gets_the_data_even_before_the_crashed_one_is_cleaned_up
     (await node.find(first.id)).end(137)
     assert node.has_upload(await node.start("db:2"))
     assert await node.storage.on_disk(Disk.copies) == []
+
+
+async def test_file_with_an_old_modification_time_is_passed_on(node):
+    first = await node.start_and_write("code:1")
+    os.utime(node.data(first) / "upload", (0, 0))
+    await node.end(first)
+    assert node.has_upload(await node.start("code:1"))
 
 
 async def test_running_task_keeps_its_data(node):

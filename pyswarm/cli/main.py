@@ -21,6 +21,10 @@ INTERRUPTED = 130
 _SECTIONS: dict[str, Lazy] = {
     "In a project's folder": {
         "deploy": ("pyswarm.cli.stack.deploy", "deploy_project", "Deploy the compose file, or some of its services"),
+        "plan": ("pyswarm.cli.stack.plan", "plan_project", "Show what `deploy` would change"),
+        "releases": ("pyswarm.cli.stack.releases", "releases", "List the releases, with their results"),
+        "rollback": ("pyswarm.cli.stack.rollback", "rollback", "Return to an earlier release"),
+        "scale": ("pyswarm.cli.service.simple", "scale", "Change the number of replicas, until the next deployment"),
         "ps": ("pyswarm.cli.stack.overview", "overview", "List the services with their states"),
         "logs": ("pyswarm.cli.stack.logs", "logs", "Fetch the logs of all services, or of some"),
         "restart": ("pyswarm.cli.stack.restart", "restart", "Restart all services or some, like a deployment"),

@@ -29,11 +29,17 @@ _OTHER_WORDS = {
     "service stop": "pyswarm stop SERVICE, or service scale SERVICE=0",
     "service start": "pyswarm start SERVICE, or service scale SERVICE=1",
     **dict.fromkeys(("up", "stack up"), "stack deploy"),
-    **{name: f"stack {name}" for name in ("plan", "releases", "rollback")},
+    "build": "pyswarm deploy, which builds the images",
     **dict.fromkeys(("down", "stack down"), "stack rm STACK"),
     **dict.fromkeys(("service exec", "stack exec"), "pyswarm exec SERVICE"),
 }
 """Commands that users guess, and the commands that do what they want."""
+_HARMFUL = frozenset(
+    {"rm", "remove", "prune", "forget", "unset", "revoke", "logout", "restore", "recover", "rollback", "cancel", "back"}
+    | {"stop", "restart", "leave", "demote", "disable", "disconnect", "finish", "on"}
+    | {"down", "poweroff", "powercut", "cut", "freeze", "stall"}
+)
+"""Commands that stop or delete something. A user who meant another word must not be led to them."""
 
 _SIMILARITY = 0.7
 """Names below this similarity (0 to 1) are not suggested. With a lower value, `restore` is suggested for `create`."""
@@ -48,7 +54,7 @@ class UnknownCommand(click.UsageError):
 
     def __init__(self, name: str, ctx: click.Context, known: Collection[str]) -> None:
         whole = f"{ctx.command_path} {name}"
-        meant = _OTHER_WORDS.get(whole.partition(" ")[2]) or closest(name, known)
+        meant = _OTHER_WORDS.get(whole.partition(" ")[2]) or _harmless(closest(name, known))
         super().__init__(f"unknown command: {whole}{_did_you_mean(meant)}", ctx)
 
 
@@ -59,6 +65,10 @@ def explain(error: click.ClickException) -> tuple[str, int]:
     message, status = _reason(error, error.ctx)
     usage = " ".join([path, *error.ctx.command.collect_usage_pieces(error.ctx)])
     return f"{message}\n\nUsage:  {usage}\n\nRun '{path} --help' for more information", status
+
+
+def _harmless(command: str | None) -> str | None:
+    return None if command in _HARMFUL else command
 
 
 def closest(typed: str, known: Collection[str]) -> str | None:

@@ -18,6 +18,7 @@ from pyswarm.cli.stack.flags import (
     read_piped,
     read_stack,
     stack_argument,
+    stack_option,
     warn_of_mistaken_stack,
 )
 from pyswarm.cli.volume.notes import print_plan
@@ -48,6 +49,21 @@ show_values_option = click.option(
 @show_values_option
 @click.pass_context
 def plan(ctx: click.Context, /, stack: str, show_values: bool, **given: FlagValue) -> None:
+    _plan(ctx, stack, show_values, given)
+
+
+@command("plan", "Show what `pyswarm deploy` would change. The exit code is 2 if there are changes." + KEYS_HELP)
+@keys_argument
+@stack_option
+@files_options
+@deploy_options
+@show_values_option
+@click.pass_context
+def plan_project(ctx: click.Context, /, stack: str, show_values: bool, **given: FlagValue) -> None:
+    _plan(ctx, stack, show_values, given)
+
+
+def _plan(ctx: click.Context, stack: str, show_values: bool, given: Mapping[str, FlagValue]) -> None:
     client: Client = ctx.obj
     with client.remembering():
         has_changes = _print_plan(client, stack, show_values, given)

@@ -127,7 +127,8 @@ async def test_invalid_flag_is_named_in_the_error_and_causes_exit_code_125(pyswa
             ["node", "drain", "w1"],
             "pyswarm: unknown command: pyswarm node drain (did you mean node update --availability drain NODE?)",
         ),
-        (["rollback"], "pyswarm: unknown command: pyswarm rollback (did you mean stack rollback?)"),
+        (["top"], "pyswarm: unknown command: pyswarm top"),
+        (["volume", "store"], "pyswarm: unknown command: pyswarm volume store"),
         (["frobnicate"], "pyswarm: unknown command: pyswarm frobnicate"),
     ],
 )

@@ -125,6 +125,16 @@ async def test_restart_announces_outages_and_leaves_nothing_to_deploy(pyswarm: P
     assert (await pyswarm(*DEPLOY)).lines[0] == "No changes."
 
 
+async def test_short_commands_plan_scale_list_and_roll_back(pyswarm: PyswarmCli, cluster: MemoryCluster):
+    write(web={"environment": {"V": "2"}}, db={"environment": {"V": "2"}})
+    planned = await pyswarm.run("plan", "--resolve-image=never", "web")
+    assert (planned.exit, "shop_web" in planned.stdout, "shop_db" in planned.stdout) == (2, True, False)
+    await pyswarm(*DEPLOY)
+    await pyswarm("rollback", "--detach")
+    assert (await pyswarm("releases", "-q")).lines == ["3", "2", "1"]
+    assert (await pyswarm("scale", "--detach", "web=3")).lines == ["shop_web scaled to 3"]
+
+
 async def test_named_service_is_deployed_with_its_migration_only(pyswarm: PyswarmCli, cluster: MemoryCluster):
     started = {"condition": "service_started"}
     needs = {"db": started, "cache": started, "migrate": {"condition": "service_completed_successfully"}}

@@ -18,6 +18,7 @@ from pyswarm.client.compose.routes import pages_of_routes, secrets_of_routes
 from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.sidecars import Attached, find_sidecars
 from pyswarm.client.compose.start_order import add_linked_services, in_start_order, settle_dependencies
+from pyswarm.client.compose.stored import StoredVariables
 from pyswarm.client.compose.templates import escape_foreign_templates
 from pyswarm.common import api
 
@@ -107,7 +108,7 @@ def load(
     )
     for key, service in stack.services.items():
         resolver.resolve(Section(service, f"services.{key}"))
-        _complete(Section(service, f"services.{key}"), stack)
+        _complete(Section(service, f"services.{key}"), stack, project.stored)
     like_docker = [file for file, source in reader.sources.items() if source.readings.like_docker]
     warnings += settle_dependencies(stack.services, defined, like_docker)
     add_linked_services(stack.services, like_docker)
@@ -163,7 +164,7 @@ def _is_chosen(service: Table, profiles: set[str]) -> bool:
     return not own or bool(profiles.intersection(own)) or "*" in profiles
 
 
-def _complete(service: Section, stack: Stack) -> None:
+def _complete(service: Section, stack: Stack, stored: StoredVariables | None) -> None:
     """Settle what a later file could still have changed."""
     table = service.table
     for key in ("command", "entrypoint"):
@@ -171,7 +172,7 @@ def _complete(service: Section, stack: Stack) -> None:
             del table[key]
     if service.section("healthcheck").flag("disable"):
         table["healthcheck"].pop("test", None)
-    escape_foreign_templates(service.section("environment").table)
+    escape_foreign_templates(service.section("environment").table, stored)
     if "build" not in service:
         return
     build, arguments = table["build"], service.section("build").section("args").table

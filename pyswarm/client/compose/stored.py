@@ -32,7 +32,7 @@ class StoredVariables:
     """Those whose `.env` is replaced."""
     trusted: Collection[str]
     """The names of the variables from the shell and `--env-file`. Any other may be made of stored values."""
-    _uses: dict[Place, str] = field(default_factory=dict)
+    _uses: dict[Place, list[str]] = field(default_factory=dict)
 
     def replaces(self, path: str) -> bool:
         """Return whether the path means the project's `.env`."""
@@ -43,12 +43,18 @@ class StoredVariables:
         """Record the places in compose files that have a variable."""
         for place, name in uses:
             if name not in self.trusted and name != PROJECT_NAME:
-                self._uses[place] = name
+                self._uses.setdefault(place, []).append(name)
+
+    def values_in(self, name: str, value: str, place: Place) -> list[str]:
+        """Return the stored values that may be parts of a service's variable."""
+        if self.values.get(name) == value:
+            return [value]
+        return [self.values[used] for used in self._uses.get(place, ()) if used in self.values]
 
     def check_path(self, path: str, place: Place) -> None:
         """Raise InvalidArgument if the path is outside the project, and its line has a stored variable."""
         if place in self._uses:
-            require_inside(self.root, path, self._uses[place], f"{place}: ")
+            require_inside(self.root, path, self._uses[place][-1], f"{place}: ")
 
     def check_stack(self, services: Collection[Table], definitions: Iterable[Table]) -> Iterator[str]:
         """Check all paths of services, secrets and configs. Yield a warning for each that needs `.env` as a file."""

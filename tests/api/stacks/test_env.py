@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from core.model import Environment
+from core.model import Environment, NodeDescription, Task
+from core.settings.task_template import expand
 from manager.state.backup import read_copy, write_copy
 
 FLAGS = ("--resolve-image=never", "--detach")
@@ -43,6 +44,17 @@ def spec_of(cluster, key: str):
 
 def stored(cluster) -> dict[str, str]:
     return dict(cluster.store.named(Environment, "shop").variables)
+
+
+@pytest.mark.parametrize("text", ["x{{.Node.Hostname}}y", "{{.Node.ID s3cret}}", "{{{ s3cret"])
+async def test_stored_value_stays_text_beside_a_template_of_the_file(pyswarm, cluster, project, text: str) -> None:
+    environment = ["B=${A}", "C={{.Node.Hostname}}-${A}", "D={{.Node.Hostname}}"]
+    web = {"image": "web", "env_file": ".env", "environment": environment}
+    (project / "own.yaml").write_text(json.dumps({"services": {"web": web}}, indent=1))
+    await pyswarm("env", "set", f"A={text}")
+    await pyswarm("deploy", "-c", "own.yaml", *FLAGS)
+    task = expand(Task(spec=spec_of(cluster, "web").task), NodeDescription("w1"))
+    assert task.spec.container.env == (f"A={text}", f"B={text}", f"C=w1-{text}", "D=w1")
 
 
 async def test_laptop_and_fresh_clone_both_deploy_production(pyswarm, cluster, project, monkeypatch) -> None:

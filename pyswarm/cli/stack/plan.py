@@ -1,10 +1,11 @@
 """`stack plan`."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from functools import partial
 
 import click
 
+from core.errors import PyswarmError
 from core.settings.socket_mounts import service_notes
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.output.progress import Console
@@ -29,6 +30,7 @@ from pyswarm.client.deployment.first_reads import prefetch_stack
 from pyswarm.client.deployment.plan import plan_stack
 from pyswarm.client.deployment.releases import variables_for, with_cluster_settings
 from pyswarm.client.deployment.subset import chosen_part
+from pyswarm.client.errors import CannotConnect
 from pyswarm.common import api
 
 CHANGES = 2
@@ -75,8 +77,12 @@ def _print_plan(client: Client, stack: str, show_values: bool, given: Mapping[st
     """Print the plan, and return whether it has changes."""
     options, console = options_of(given), Console()
     piped = read_piped(given)
-    prefetch_stack(client, stack, "dry-run")
-    options = with_cluster_settings(client, options, console)
+    try:
+        prefetch_stack(client, stack, "dry-run")
+        options = with_cluster_settings(client, options, console)
+    except CannotConnect:
+        _print_errors_of_files(given, stack, options.services, piped)
+        raise
     stored = variables_for(client, stack, options, console, intent="dry-run")
     files = read_stack(given, stack, wanted=options.services, stored=stored, piped=piped)
     warn_of_mistaken_stack(client, files)
@@ -92,6 +98,15 @@ def _print_plan(client: Client, stack: str, show_values: bool, given: Mapping[st
     for service in desired.services:
         _print_socket_notes(service)
     return bool(lines)
+
+
+def _print_errors_of_files(given: Mapping[str, FlagValue], stack: str, wanted: Collection[str], piped: str) -> None:
+    """Print what can be checked without a cluster."""
+    try:
+        read_stack(given, stack, wanted=wanted, piped=piped)
+    except PyswarmError as error:
+        print_text(error.message, err=True)
+        print_text("The files were read without the variables that the cluster may store.", err=True)
 
 
 def _print_socket_notes(service: api.ServiceSpec) -> None:

@@ -135,6 +135,14 @@ async def test_short_commands_plan_scale_list_and_roll_back(pyswarm: PyswarmCli,
     assert (await pyswarm("scale", "--detach", "web=3")).lines == ["shop_web scaled to 3"]
 
 
+async def test_plan_reports_a_files_error_without_a_cluster(pyswarm: PyswarmCli, shop: Path):
+    write(web={"ports": "80"})
+    planned = await pyswarm.run(f"--host=unix://{shop}/absent", "plan")
+    assert planned.exit == 1
+    assert "services.web.ports" in planned.stderr
+    assert f"{shop}/absent" in planned.stderr
+
+
 async def test_named_service_is_deployed_with_its_migration_only(pyswarm: PyswarmCli, cluster: MemoryCluster):
     started = {"condition": "service_started"}
     needs = {"db": started, "cache": started, "migrate": {"condition": "service_completed_successfully"}}

@@ -6959,8 +6959,10 @@ class Expiry(_message.Message):
     TTL_FIELD_NUMBER: _builtins.int
     AT_FIELD_NUMBER: _builtins.int
     VOLUMES_FIELD_NUMBER: _builtins.int
+    IS_PAUSED_FIELD_NUMBER: _builtins.int
     ttl: _builtins.int
     at: _builtins.int
+    is_paused: _builtins.bool
     @_builtins.property
     def volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -6969,10 +6971,11 @@ class Expiry(_message.Message):
         ttl: _builtins.int = ...,
         at: _builtins.int = ...,
         volumes: _abc.Iterable[_builtins.str] | None = ...,
+        is_paused: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "ttl", b"ttl", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "is_paused", b"is_paused", "ttl", b"ttl", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -216,6 +216,8 @@ class Expiry:
     """The time of the last deployment, plus `ttl`."""
     volumes: tuple[str, ...] = ()
     """The names of the volumes that the stack's deployments have introduced. No others are deleted."""
+    is_paused: bool = False
+    """Set from a restore of the cluster until the next deployment. A user may have ended the ttl after the backup."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from core.http_requests import is_asset
-from core.model import Node, NodeState, Release, Service, Task
+from core.model import Expiry, Node, NodeState, Release, Service, Task
 from core.model.requests import RequestOutcome
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, Cause, State
@@ -68,16 +68,25 @@ def _may_be_intended(release: Release, now: int) -> bool:
 def of_expiries(view: View, now: int) -> Iterator[Finding]:
     for stack in sorted({release.stack for release in view.all(Release) if release.expiry}):
         if (expiry := expiry_of(view, stack)) is not None:
-            due = removal_time(view, expiry)
-            left = f"in {whole_seconds(due - now)}, unless it is deployed again"
-            when = left if due > now else "now; the volumes wait until their tasks have ended and their nodes are up"
             yield Finding(
                 Code.TTL,
                 Severity.NOTE,
-                f"stack {stack} has a ttl, and is removed with the data of its volumes {when}",
+                f"stack {stack} has a ttl, {_fate(view, stack, expiry, now)}",
                 subject=Subject(SubjectKind.STACK, stack),
                 services=tuple(sorted(services_of(view, stack))),
             )
+
+
+def _fate(view: View, stack: str, expiry: Expiry, now: int) -> str:
+    if expiry.is_paused:
+        return (
+            "which is paused since the cluster's restore, until the next deployment. If the stack is no longer needed, "
+            f"run `pyswarm stack rm --volumes {stack}`"
+        )
+    due = removal_time(view, expiry)
+    left = f"in {whole_seconds(due - now)}, unless it is deployed again"
+    when = left if due > now else "now; the volumes wait until their tasks have ended and their nodes are up"
+    return f"and is removed with the data of its volumes {when}"
 
 
 def suspected_release(view: View, service: Service, began_at: int) -> Release | None:

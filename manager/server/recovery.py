@@ -155,9 +155,9 @@ def with_first_node(tx: Transaction, first: Node, now: int, blobs: Set[str] = fr
     hold_back(tx, one_shots)
     for job in [service for service in tx.services() if service.cron is not None]:
         tx.update(restored(job, now))
-    for release in tx.all(Release):  # the stack may have been deployed again since the backup
+    for release in tx.all(Release):
         if (expiry := release.expiry) is not None and release == newest_release(tx, release.stack):
-            set_expiry(tx, release.stack, replace(expiry, at=now + expiry.ttl))
+            set_expiry(tx, release.stack, replace(expiry, is_paused=True))
     for node in list(tx.nodes()):
         cluster = with_removed_node(cluster, node, now)
         tx.delete(Node, node.id)

@@ -103,7 +103,7 @@ class ReleaseSupervisor:
         self._earliest.pop(stack, None)
         grace_end = self._started_at + LEADER_GRACE
         expiry = expiry_of(tx, stack)
-        if expiry is not None and now >= max(removal_time(tx, expiry), grace_end):
+        if expiry is not None and not expiry.is_paused and now >= max(removal_time(tx, expiry), grace_end):
             remove_expired(tx, stack, expiry, self._leader.ids, now)
         may_go_on = advance(tx, stack, self._leader, now, may_expire=now >= grace_end)
         if _mark_proved(tx, stack) or may_go_on:
@@ -131,9 +131,10 @@ class ReleaseSupervisor:
         self._watches.forget(stack)
         if expiry := expiry_of(tx, stack):
             due = max(removal_time(tx, expiry), self._started_at + LEADER_GRACE)
-            if not services or due <= now:  # the expiry also ends when a user deletes the volumes
-                due = now + _REMOVAL_PERIOD
-            self._due.setdefault(stack, due)
+            if not services:  # the expiry also ends when a user deletes the volumes
+                self._due.setdefault(stack, now + _REMOVAL_PERIOD)
+            elif not expiry.is_paused:
+                self._due.setdefault(stack, due if due > now else now + _REMOVAL_PERIOD)
         elif not services:
             self._delete_releases(tx, stack, empty_since, now)
 

@@ -40,6 +40,7 @@ from manager.state.store import Transaction, View
 from manager.storage.volumes import commands
 
 _MOST_SLOTS = 100
+_RETRY_PAUSE = 3600 * SECOND
 _SHORTEST, _LONGEST = 60 * SECOND, 365 * 24 * 3600 * SECOND
 
 
@@ -102,7 +103,7 @@ def _mounted_in_all_slots(spec: ServiceSpec) -> list[Mounted]:
 def remove_expired(tx: Transaction, stack: str, expiry: Expiry, ids: IdSource, now: int) -> None:
     """Remove what can be removed now. End the expiry, unless volumes wait for tasks or nodes.
 
-    Objects that other services use are kept. So is a volume whose deletion has failed; it shows the error.
+    Objects that other services use are kept. A failed deletion of a volume is repeated each hour.
     """
     if (release := active_release(tx, stack)) is not None:
         supersede(tx, release, ReleaseCause(Cause.CHANGED, "the stack's ttl has passed"))
@@ -125,14 +126,21 @@ def remove_expired(tx: Transaction, stack: str, expiry: Expiry, ids: IdSource, n
     for name in () if any(has_prefix(stack, task.service_name) for task in stopping) else left:
         volume, mark = tx.named(Volume, name), tx.mark
         try:
-            if volume is None or not volume.removed:
+            if _is_due(volume, now):
                 commands.apply(tx, VolumeCommand(VolumeAction.REMOVE, name), ids(), now)
         except PyswarmError:  # its node is down, or it is being moved
             tx.rollback(mark)
 
 
+def _is_due(volume: Volume | None, now: int) -> bool:
+    """Return whether to ask the nodes to delete the volume."""
+    if volume is None:
+        return True
+    return not volume.removed and (not volume.removal_error or now >= volume.meta.updated_at + _RETRY_PAUSE)
+
+
 def _is_left(view: View, stack: str, name: str) -> bool:
     volume = view.named(Volume, name)
-    if volume is not None and not volume.removed and (volume.removal_error or volume.labels.get(STACK) != stack):
+    if volume is not None and not volume.removed and volume.labels.get(STACK) != stack:
         return False
     return has_volume(view, name) and not users_of(view, name)

@@ -23,6 +23,8 @@ from core.model import (
 )
 from core.settings.labels import STACK
 from manager.control import environments, services
+from manager.control.superseding import set_expiry
+from manager.diagnosis.releases import of_expiries
 from manager.queries.releases import expiry_of
 from manager.server.recovery import with_first_node
 from tests.support.memory.releases import release_of, request_for, submit
@@ -113,11 +115,19 @@ def test_new_leader_leaves_a_minute_for_a_deployment(cluster: Preview):
     assert not cluster.service_names()
 
 
-def test_restore_starts_the_time_again(cluster: Preview):
+def test_restore_pauses_the_time_until_the_next_deployment(cluster: Preview):
     cluster.release(ttl=TTL)
-    tx, later = cluster.store.copy()(), cluster.now + 5 * TTL
-    with_first_node(tx, make_node("new"), later)
-    assert expiry_of(tx, "shop").at == later + TTL
+    tx = cluster.store.copy()()
+    with_first_node(tx, make_node("new"), cluster.now)
+    (finding,) = of_expiries(tx, cluster.now + 5 * TTL)
+    assert "paused since the cluster's restore" in finding.message
+
+    cluster.write(lambda own: set_expiry(own, "shop", expiry_of(tx, "shop")))
+    cluster.wait(3 * HOUR)
+    assert cluster.service_names() == {"shop_db"}
+    cluster.release(ttl=TTL)
+    cluster.wait(HOUR)
+    assert not cluster.service_names()
 
 
 def test_later_deployment_must_repeat_or_end_the_ttl(cluster: Preview):
@@ -175,7 +185,7 @@ def test_volumes_of_slots_and_volumes_without_a_home_are_deleted(cluster: Previe
     assert cluster.deletions() == {"shop_1", "shop_2", "shop_cache"}
 
 
-def test_volume_waits_for_its_node_and_a_failed_deletion_is_not_repeated(cluster: Preview):
+def test_volume_waits_for_its_node_and_a_failed_deletion_is_repeated(cluster: Preview):
     cluster.release(ttl=TTL)
     home = cluster.volume("shop_data").node_id
     cluster.wait(HOUR)
@@ -185,7 +195,9 @@ def test_volume_waits_for_its_node_and_a_failed_deletion_is_not_repeated(cluster
     cluster.set_state(home, NodeState.READY)
     assert cluster.deletions() == {"shop_data"}
     cluster.respond(VolumeJobKind.REMOVE, is_done=True, error="it is in use")
-    assert (cluster.deletions(), expiry_of(cluster.store, "shop")) == (set(), None)
+    assert not cluster.deletions()
+    cluster.wait(HOUR)
+    assert cluster.deletions() == {"shop_data"}
 
 
 @pytest.mark.parametrize("is_replaced", [False, True])

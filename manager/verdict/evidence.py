@@ -25,16 +25,18 @@ def evidence_of(route_key: str, requests: Sequence[SampledRequest], baseline: Ba
     for outcome in _BY_SEVERITY:
         for regression in _regressions(route_key, requests, outcome, baseline, now):
             worse.setdefault(regression.path, regression)
+    if len(worse) > 1:  # failed connections have no path, and are mostly those of the other ones
+        worse.pop("", None)
     paths = {request.path for request in requests if request.path}
     return Evidence(len(requests), len(paths), len(worse), tuple(worse.values()))
 
 
-def combined(parts: Sequence[Evidence], held: int = 0) -> Evidence:
-    """Return the evidence of several routes, with only the worst paths. The routers have held `held` requests."""
+def combined(parts: Sequence[Evidence]) -> Evidence:
+    """Return the evidence of several routes, with only the worst paths."""
     worse = [regression for part in parts for regression in part.worst]
     worse.sort(key=lambda item: (not item.requests_before, _BY_SEVERITY.index(item.outcome), -item.failed))
     requests = sum(part.requests for part in parts)
-    return Evidence(requests, sum(part.paths for part in parts), len(worse), tuple(worse[:_MAX_NAMED]), held)
+    return Evidence(requests, sum(part.paths for part in parts), len(worse), tuple(worse[:_MAX_NAMED]))
 
 
 def _regressions(

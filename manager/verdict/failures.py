@@ -25,10 +25,12 @@ def results_of(requests: Sequence[SampledRequest], outcome: RequestOutcome, now:
         failed = _hanging(requests, now)
     else:
         known = [request for request in requests if request.outcome is not RequestOutcome.NO_RESPONSE]
-        if outcome is RequestOutcome.CLIENT_ERROR:  # a new version may well refuse the forms and calls of old pages
-            known = [request for request in known if is_get(request.path)]
-        is_loop = outcome is RequestOutcome.REDIRECT_LOOP
-        failed = _endless_redirects(known) if is_loop else _ending_with(known, outcome)
+        if outcome is RequestOutcome.REDIRECT_LOOP:
+            failed = _endless_redirects(known)
+        elif outcome is RequestOutcome.CLIENT_ERROR:  # a new version may well refuse the forms and calls of old pages
+            failed = _ending_with([request for request in known if is_get(request.path)], outcome)
+        else:
+            failed = _ending_with(known, outcome)
     if not any(request.id in failed for request in known):
         return []
     return [Result(request, request.id in failed) for request in known]

@@ -61,12 +61,17 @@ def unknown_site(results: Sequence[Result], baseline: Baseline) -> Iterator[Grou
 
 
 def whole_site(results: Sequence[Result], baseline: Baseline) -> Iterator[Group]:
-    """Yield the requests to the pages that are lost, if nearly all are. One may stay, such as that of a monitor."""
+    """Yield the requests to the pages that are lost, if nearly all are. One may stay, such as that of a monitor.
+
+    A path that gives 4xx for another method than GET shows neither that the site is lost, nor that it is there.
+    """
     last_results = {result.request.path: result for result in results}
     pages = {path: result for path, result in last_results.items() if path and not is_asset(path)}
     lost = {path for path, result in pages.items() if result.has_failed and _was_found(path, baseline)}
-    kept = {path for path, result in pages.items() if not result.has_failed}
-    if len(lost) >= max(1, _SEVERAL * len(kept)) and _stand_for_the_site(lost, baseline):
+    others = {path: result.request.outcome for path, result in pages.items() if not result.has_failed}
+    refused = {path for path, outcome in others.items() if outcome is RequestOutcome.CLIENT_ERROR}
+    kept = others.keys() - refused
+    if len(lost) >= max(1, _SEVERAL * len(kept)) and _stand_for_the_site(lost, refused, baseline):
         yield Group([result for result in results if result.request.path in lost])
 
 
@@ -74,12 +79,13 @@ def _was_found(path: str, baseline: Baseline) -> bool:
     return baseline.has_worked(path) and 2 * baseline.of(path).share(RequestOutcome.CLIENT_ERROR) < 1
 
 
-def _stand_for_the_site(lost: Collection[str], baseline: Baseline) -> bool:
+def _stand_for_the_site(lost: Collection[str], ignored: Collection[str], baseline: Baseline) -> bool:
     """Return whether the paths are more than a page or a section that a release may remove, such as `/api/v1`."""
     sections = set(map(_section_of, lost))
     if len(sections) + (_FRONT_PAGE in lost) >= _SEVERAL:
         return True
-    successes = {path: outcomes.successes for path, outcomes in baseline.paths.items() if not is_asset(path)}
+    pages = (path for path in baseline.paths if not is_asset(path) and path not in ignored)
+    successes = {path: baseline.of(path).successes for path in pages}
     others = successes.keys() - lost
     if len(lost) >= _SEVERAL:
         others = {path for path in others if _section_of(path) not in sections}

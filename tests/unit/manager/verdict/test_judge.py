@@ -70,11 +70,15 @@ def ending(baseline: Baseline, *flows: tuple, excuses: Excuses | None = None) ->
 KNOWN = baseline_of(**dict.fromkeys("abcdef", "." * 100), broken="555", gone="444")
 PAGES = ("", "cart", "api/v1/a", "api/v1/b", "api/v1/c", "a/*.js", "b/*.js", "c/*.js")
 APP = baseline_of(**{f"GET /{page}": "." * 50 for page in PAGES})
+SMALL = baseline_of(**{"GET /a": "." * 50, "POST /b": "." * 50})
 UNKNOWN = Baseline()
 BUSY = ("b", ".", 25)
 STEADY = ("b", ".", 3)
 CASES = {
     "errors": (KNOWN, [("a", "5", 10)], "reverted at 3"),
+    "404 on the only page and for POST": (SMALL, [("GET /a", "4", 2), ("POST /b", "4", 2)], "reverted at 5"),
+    "404 on the only page, but not for POST": (SMALL, [("GET /a", "4", 2), ("POST /b", ".", 2)], "passed at 20"),
+    "404 only for POST": (SMALL, [("GET /a", ".", 2), ("POST /b", "4", 2)], "passed at 20"),
     "errors, one a second": (KNOWN, [("a", "5", 1), ("b", "5", 0.5)], "reverted at 6"),
     "errors, six a minute": (KNOWN, [("a", "5", 0.1)], "reverted at 30"),
     "errors, twenty a minute": (KNOWN, [("a", "5", 1 / 6), ("b", "5", 1 / 6, 200, 3)], "reverted at 15"),
@@ -177,6 +181,11 @@ def test_evidence_names_each_changed_path_once():
     worst = evidence_of("", seen, KNOWN, 2 * SWITCH).worst
     expected = "a SERVER_ERROR, new SERVER_ERROR, e REDIRECT_LOOP, c CLIENT_ERROR, d DENIED"
     assert ", ".join(f"{item.path} {item.outcome.name}" for item in worst) == expected
+
+
+def test_evidence_has_no_more_worse_paths_than_paths():
+    evidence = evidence_of("a.test/", requests("a", "5", 1, 9) + requests("", "5", 1, 9), KNOWN, 2 * SWITCH)
+    assert (evidence.paths, evidence.worse_paths) == (1, 1)
 
 
 def test_crawler_does_not_displace_the_paths_of_visitors():

@@ -1069,6 +1069,7 @@ class RouteTraffic(_message.Message):
     ABORTS_FIELD_NUMBER: _builtins.int
     BROKEN_OFF_FIELD_NUMBER: _builtins.int
     HELD_FIELD_NUMBER: _builtins.int
+    HOLD_FAILURES_FIELD_NUMBER: _builtins.int
     service_id: _builtins.str
     route_key: _builtins.str
     is_canary: _builtins.bool
@@ -1080,6 +1081,7 @@ class RouteTraffic(_message.Message):
     aborts: _builtins.int
     broken_off: _builtins.int
     held: _builtins.int
+    hold_failures: _builtins.int
     @_builtins.property
     def refusing(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -1097,10 +1099,11 @@ class RouteTraffic(_message.Message):
         aborts: _builtins.int = ...,
         broken_off: _builtins.int = ...,
         held: _builtins.int = ...,
+        hold_failures: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["aborts", b"aborts", "broken_off", b"broken_off", "client_errors", b"client_errors", "failed_connections", b"failed_connections", "held", b"held", "is_canary", b"is_canary", "latency", b"latency", "refusing", b"refusing", "requests", b"requests", "route_key", b"route_key", "server_errors", b"server_errors", "service_id", b"service_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["aborts", b"aborts", "broken_off", b"broken_off", "client_errors", b"client_errors", "failed_connections", b"failed_connections", "held", b"held", "hold_failures", b"hold_failures", "is_canary", b"is_canary", "latency", b"latency", "refusing", b"refusing", "requests", b"requests", "route_key", b"route_key", "server_errors", b"server_errors", "service_id", b"service_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -6831,10 +6831,12 @@ class Evidence(_message.Message):
     WORSE_PATHS_FIELD_NUMBER: _builtins.int
     WORST_FIELD_NUMBER: _builtins.int
     HELD_FIELD_NUMBER: _builtins.int
+    HOLD_FAILURES_FIELD_NUMBER: _builtins.int
     requests: _builtins.int
     paths: _builtins.int
     worse_paths: _builtins.int
     held: _builtins.int
+    hold_failures: _builtins.int
     @_builtins.property
     def worst(self) -> _containers.RepeatedCompositeFieldContainer[Global___Regression]: ...
     def __init__(
@@ -6845,10 +6847,11 @@ class Evidence(_message.Message):
         worse_paths: _builtins.int = ...,
         worst: _abc.Iterable[Global___Regression] | None = ...,
         held: _builtins.int = ...,
+        hold_failures: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["held", b"held", "paths", b"paths", "requests", b"requests", "worse_paths", b"worse_paths", "worst", b"worst"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["held", b"held", "hold_failures", b"hold_failures", "paths", b"paths", "requests", b"requests", "worse_paths", b"worse_paths", "worst", b"worst"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -75,6 +75,8 @@ class Evidence:
     """A few of the worse paths."""
     held: int = 0
     """The requests that have waited for a successor since the release began."""
+    hold_failures: int = 0
+    """Those that have got 503 during such a stop, with or without a wait."""
 
 
 OUTCOME_TEXTS = {

@@ -157,6 +157,8 @@ class RouteTraffic:
     """Those of `server_errors` that no sample shows as such: the task has closed, and the client got no 5xx status."""
     held: int = 0
     """Requests that have begun to wait for a successor. The other figures include them only after their wait."""
+    hold_failures: int = 0
+    """Requests that have found no successor: they have waited in vain, or the hold has not admitted them."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,6 @@ from dataclasses import replace
 
 from core.http_requests import is_asset
 from core.model import Expiry, Node, NodeState, Release, Service, Task
-from core.model.requests import RequestOutcome
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, Cause, State
 from core.settings.stops import StopReason
@@ -24,7 +23,7 @@ from manager.queries.releases import (
     services_of,
 )
 from manager.queries.tasks import label_of
-from manager.queries.worse_paths import describe_paths, kept_paths, unrepaired_release
+from manager.queries.worse_paths import REFUSALS, describe_paths, kept_paths, unrepaired_release
 from manager.state.store import View
 
 
@@ -58,9 +57,9 @@ def of_worse_paths(view: View, now: int) -> Iterator[Finding]:
 
 
 def _may_be_intended(release: Release, now: int) -> bool:
-    """Return whether the user has accepted the errors, or has had time to react to pages that are only missing."""
+    """Return whether the user has accepted the errors, or has had time to react to missing or locked pages."""
     paths = kept_paths(release)
-    only_removes_pages = all(item.outcome is RequestOutcome.CLIENT_ERROR and not is_asset(item.path) for item in paths)
+    only_removes_pages = all(item.outcome in REFUSALS and not is_asset(item.path) for item in paths)
     age = now - (release.ended_at or release.meta.updated_at)
     return release.options.accepts_errors or (only_removes_pages and age >= ROLLBACK_WARNING)
 

@@ -7,22 +7,23 @@ from core.model.requests import OUTCOME_TEXTS, Evidence, Regression, RequestOutc
 from core.settings.releases import State
 from manager.queries.releases import changes_specs
 
-_INTENDED = (RequestOutcome.REDIRECT, RequestOutcome.DENIED)
+REFUSALS = (RequestOutcome.CLIENT_ERROR, RequestOutcome.DENIED)
+"""The outcomes with a 4xx status."""
 
 
 def broken_paths(evidence: Evidence | None) -> list[Regression]:
     """Return the paths for which a kept release is not a plain success, and for which a strict one fails.
 
-    Such a path has worked before, and now fails. A redirect or a login is no failure. A 4xx status counts only if the
+    Such a path has worked before, and now fails. A redirect is no failure. A 4xx status counts only if the
     path gives nothing else, because open tabs keep asking for the scripts and sessions of the old version.
     """
     return list(filter(_is_broken, evidence.worst)) if evidence else []
 
 
 def _is_broken(path: Regression) -> bool:
-    if path.outcome in _INTENDED or path.failed_before >= path.requests_before:
+    if path.outcome is RequestOutcome.REDIRECT or path.failed_before >= path.requests_before:
         return False
-    return path.outcome is not RequestOutcome.CLIENT_ERROR or path.failed == path.requests
+    return path.outcome not in REFUSALS or path.failed == path.requests
 
 
 def describe_paths(paths: Sequence[Regression]) -> str:

@@ -32,6 +32,14 @@ _OUTLIER_TIME = 10 * SECOND
 """For how long (ns) the report of an outlier is valid."""
 
 
+class HoldReport(NamedTuple):
+    """The requests during a planned stop that a router has reported at one time (ns)."""
+
+    at: int
+    held: int
+    failures: int
+
+
 class ServiceTraffic(NamedTuple):
     stable: RouteCounts = RouteCounts()
     canary: RouteCounts = RouteCounts()
@@ -39,11 +47,11 @@ class ServiceTraffic(NamedTuple):
     """The ids of the tasks that refuse a router's connections now."""
     logs: Mapping[str, RequestLog] = MappingProxyType({})
     """By the keys of the service's routes."""
-    held: Sequence[tuple[int, int]] = ()
-    """The latest reports of requests that have waited for a successor: their times (ns) and numbers."""
+    holds: Sequence[HoldReport] = ()
+    """The latest ones."""
 
-    def held_since(self, time: int) -> int:
-        return sum(count for reported_at, count in self.held if reported_at >= time)
+    def holds_since(self, time: int) -> list[HoldReport]:
+        return [report for report in self.holds if report.at >= time]
 
 
 Traffic = Callable[[str], ServiceTraffic]
@@ -130,9 +138,9 @@ class TrafficTable:
                 service.totals = service.totals._replace(canary=service.totals.canary + counts)
             else:
                 service.totals = service.totals._replace(stable=service.totals.stable + counts)
-            if report.held > 0:
-                held = (*service.totals.held[1 - _MAX_HELD_REPORTS :], (now, min(report.held, _MAX_COUNT)))
-                service.totals = service.totals._replace(held=held)
+            if report.held > 0 or report.hold_failures > 0:
+                hold = HoldReport(now, min(report.held, _MAX_COUNT), min(report.hold_failures, _MAX_COUNT))
+                service.totals = service.totals._replace(holds=(*service.totals.holds[1 - _MAX_HELD_REPORTS :], hold))
             row.refusing.pop((node_id, report.is_canary), None)
             if refusing := self._live_tasks(report.service_id, report.refusing):
                 row.refusing = {key: ids for key, ids in row.refusing.items() if self._runs_router(key[0])}
@@ -197,7 +205,7 @@ class TrafficTable:
         self._logs = RouteLogs(self._store)
         for service in self._services.values():
             service.outliers = {}
-            service.totals = service.totals._replace(held=())
+            service.totals = service.totals._replace(holds=())
             for row in service.routes.values():
                 row.buckets.clear()
 

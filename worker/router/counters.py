@@ -109,7 +109,7 @@ def report(
         key: [] for key in (*refusing, *reported) if refusing.get(key) != reported.get(key)
     }
     for part in increases:
-        if part.requests or part.failed_connections or part.aborts or part.held:
+        if part.requests or part.failed_connections or part.aborts or part.held or part.hold_failures:
             parts.setdefault((part.service_id, part.route_key, part.is_canary), []).append(part)
     for key, found in parts.items():
         yield replace(_sum(key, found), refusing=refusing.get(key, ()))
@@ -148,4 +148,5 @@ def _sum(key: TrafficKey, parts: Sequence[RouteTraffic]) -> RouteTraffic:
         aborts=sum(part.aborts for part in parts),
         broken_off=sum(part.broken_off for part in parts),
         held=sum(part.held for part in parts),
+        hold_failures=sum(part.hold_failures for part in parts),
     )

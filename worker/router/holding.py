@@ -12,10 +12,10 @@ import re
 from core.settings.routes import MAX_HELD
 
 COMMAND = "take held"
-"""Shows how many requests each backend has begun to hold since the last call."""
+"""Shows how many requests each backend has begun to hold, and has given up, since the last call."""
 _HEADING = "held requests"
 _FEATURE = "LUA"
-_COUNT = re.compile(r"^route(\d+) (\d+)$", re.MULTILINE)
+_COUNT = re.compile(r"^route(\d+) (\d+) (\d+)$", re.MULTILINE)
 
 _SCRIPT = """\
 local POLL = 50 -- milliseconds
@@ -41,7 +41,12 @@ local function hold_of(backend, task)
   return holds[backend]
 end
 
--- After a reload, this worker's map no longer changes.
+local function count(backend, kind)
+  counts[backend] = counts[backend] or {held = 0, failures = 0}
+  counts[backend][kind] = counts[backend][kind] + 1
+end
+
+-- Returns true if the time has run out. After a reload, this worker's map no longer changes.
 local function wait(txn, key, hold, deadline)
   local pause = hold.admitted * SPACING
   while not txn:get_var("proc.replaced") do
@@ -52,8 +57,7 @@ local function wait(txn, key, hold, deadline)
       core.msleep(pause)
       pause = 0
     elseif milliseconds() >= deadline then
-      hold.has_expired = true
-      return
+      return true
     else
       core.msleep(POLL)
     end
@@ -64,13 +68,19 @@ core.register_action("hold", {"http-req"}, function(txn)
   local backend, limit, task = parse(txn:get_var("req.route"))
   local hold = hold_of(backend, task)
   if hold.has_expired or hold.admitted >= MAX_HELD then
+    if not txn:get_var("req.is_counted") then
+      count(backend, "failures")
+    end
     return
   end
   hold.admitted = hold.admitted + 1
-  counts[backend] = (counts[backend] or 0) + 1
+  count(backend, "held")
   local key = txn:get_var("req.site") .. txn:get_var("req.path") .. "/"
   txn:set_var("req.hold", "waiting")
-  wait(txn, key, hold, milliseconds() + tonumber(limit))
+  if wait(txn, key, hold, milliseconds() + tonumber(limit)) then
+    hold.has_expired = true
+    count(backend, "failures")
+  end
   txn:set_var("req.hold", "over")
   local route = routes:lookup(key)
   if route then
@@ -84,8 +94,8 @@ core.register_cli({"take", "held"}, "take held : show and reset the numbers of h
   local taken = counts
   counts = {}
   applet:send(HEADING .. "\\n")
-  for backend, count in pairs(taken) do
-    applet:send(backend .. " " .. count .. "\\n")
+  for backend, own in pairs(taken) do
+    applet:send(backend .. " " .. own.held .. " " .. own.failures .. "\\n")
   end
 end)
 """
@@ -116,6 +126,7 @@ def rules() -> str:
     return f"""\
 .if feature({_FEATURE})
   acl has_hold var(req.route),field(15,|) -m len gt 0
+  http-request set-var(req.is_counted) str(yes) if is_second_pass
   http-request lua.hold if has_hold is_secure || has_hold !needs_tls
   http-request deny deny_status 503 if {{ var(req.hold) -m str waiting }}
   http-request allow if {{ stopping }} replaced !is_second_pass
@@ -123,8 +134,8 @@ def rules() -> str:
 """
 
 
-def counts_of(output: str) -> dict[int, int] | None:
-    """Return the numbers of requests by backend in the output of `COMMAND`; None if HAProxy lacks Lua."""
+def counts_of(output: str) -> list[tuple[int, int, int]] | None:
+    """Return each backend with its held and failed requests in the output of `COMMAND`; None if HAProxy lacks Lua."""
     if not output.startswith(_HEADING):
         return None
-    return {int(backend): int(count) for backend, count in _COUNT.findall(output)}
+    return [(int(backend), int(held), int(failures)) for backend, held, failures in _COUNT.findall(output)]

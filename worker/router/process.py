@@ -169,12 +169,15 @@ class Process:
         return increases
 
     async def read_held(self) -> list[RouteTraffic]:
-        """Return how many requests each route has begun to hold since the last call."""
+        """Return how many requests each route has begun to hold, and has given up, since the last call."""
         if self.layout is None or not self.can_hold:  # the configuration may be that of an earlier version
             return []
         counts = holding.counts_of(await self.ask(holding.COMMAND))
         self.can_hold = counts is not None
-        return [RouteTraffic(*self._routes[number], held=count) for number, count in (counts or {}).items()]
+        return [
+            RouteTraffic(*self._routes[number], held=held, hold_failures=failures)
+            for number, held, failures in counts or ()
+        ]
 
     async def read_samples(self) -> list[RouteSample]:
         """Return the sampled requests that have begun or changed since the last call. Call `read_traffic` first."""

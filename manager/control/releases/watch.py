@@ -152,9 +152,13 @@ class Watches:
         routes = [route.evidence(key, since, now) for key, route in self._stacks[release.stack].routes.items()]
         if not routes or level_of(view) < LEVEL_0_6:
             return release.watch
-        services = services_of(view, release.stack).values()
-        held = sum(self._traffic(service.id).held_since(release.meta.created_at) for service in services)
-        return replace(release.watch, evidence=combined(routes, held if level_of(view) >= LEVEL_0_7 else 0))
+        evidence = combined(routes)
+        if level_of(view) >= LEVEL_0_7:
+            services = services_of(view, release.stack).values()
+            holds = [item for each in services for item in self._traffic(each.id).holds_since(release.meta.created_at)]
+            evidence = replace(evidence, held=sum(item.held for item in holds))
+            evidence = replace(evidence, hold_failures=sum(item.failures for item in holds))
+        return replace(release.watch, evidence=evidence)
 
 
 def withdraw_names(tx: Transaction, release: Release, verdicts: Mapping[str, Verdict]) -> None:

@@ -250,7 +250,7 @@ _OPTIONS = (
     click.option(
         "--strict",
         is_flag=True,
-        help="Revert the release if any path fails that has worked before, even a page that may be removed on purpose.",
+        help="Revert the release instead of keeping it with paths that became worse, even a page removed on purpose.",
     ),
 )
 

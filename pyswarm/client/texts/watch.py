@@ -38,14 +38,21 @@ def evidence_lines(release: api.Release) -> list[str]:
     evidence = release.get("Evidence")
     if evidence is None:
         return []
-    held = evidence.get("Held", 0)
-    waited = f"; {held} {pluralize(held, 'request')} waited during the restart" if held else ""
+    waited = _waits_of(evidence)
     if not evidence["Requests"]:
         return [f"no request has tested this release{waited}"]
     seen = f"{evidence['Requests']} {pluralize(evidence['Requests'], 'request')}"
     if evidence["Paths"]:
         seen += f" on {evidence['Paths']} {pluralize(evidence['Paths'], 'path')}"
     return [f"{seen}, {evidence['WorsePaths'] or 'none'} worse{waited}", *map(_line_of, evidence["Worst"])]
+
+
+def _waits_of(evidence: api.Evidence) -> str:
+    held, failures = evidence.get("Held", 0), evidence.get("HoldFailures", 0)
+    text = f"; {held} {pluralize(held, 'request')} waited during the restart" if held else ""
+    if failures:
+        text += f"; {failures} got 503, because the restart outlasted the route's `hold` or too many were waiting"
+    return text
 
 
 def evidence_text(release: api.Release) -> str:
@@ -58,14 +65,16 @@ def evidence_block(release: api.Release) -> str:
 
 
 def warning_about(release: api.Release, is_accepted: bool) -> str:
-    """Return why a release was kept although requests have failed; empty if it has only added redirects or a login."""
-    outcomes = {item["Outcome"] for item in release["Evidence"]["Worst"]} - {"redirect", "denied"}
+    """Return why a release was kept although requests have failed; empty if it has only added redirects."""
+    outcomes = {item["Outcome"] for item in release["Evidence"]["Worst"]} - {"redirect"}
     if not outcomes:
         return ""
     if is_accepted:
         reason = "of --accept-errors"
     elif outcomes == {"client_error"}:
         reason = "it may have removed these pages on purpose"
+    elif outcomes <= {"client_error", "denied"}:
+        reason = "it may have put these pages behind a login on purpose"
     else:
         reason = "these failures were too few or too brief to prove it broken"
     return f"WARNING: release {release['Number']} is kept because {reason}. Check these paths"

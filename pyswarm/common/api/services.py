@@ -298,6 +298,7 @@ class Evidence(TypedDict):
     WorsePaths: int
     Worst: list[WorsePath]
     Held: NotRequired[int]
+    HoldFailures: NotRequired[int]
 
 
 FirstFailure = TypedDict("FirstFailure", {"Number": int, "RestoreCommands": list[str]})

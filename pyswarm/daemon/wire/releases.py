@@ -229,7 +229,7 @@ def _show_evidence(evidence: Evidence) -> api.Evidence:
         "Paths": evidence.paths,
         "WorsePaths": evidence.worse_paths,
         "Worst": [_show_regression(item) for item in evidence.worst],
-        **omit_zero(Held=evidence.held),
+        **omit_zero(Held=evidence.held, HoldFailures=evidence.hold_failures),
     }
 
 

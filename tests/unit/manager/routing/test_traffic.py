@@ -132,6 +132,6 @@ async def test_outlier_is_named_while_a_router_repeats_it(world: World) -> None:
 async def test_held_requests_are_counted_from_a_time_on(world: World) -> None:
     world.report("a", 0, held=5)
     world.report("a", 10, held=3)
-    world.report("b", 11, held=4)
+    world.report("b", 11, hold_failures=4)
     totals = world.table.totals("web")
-    assert (totals.held_since(0), totals.held_since(10 * SECOND)) == (12, 7)
+    assert [(item.held, item.failures) for item in totals.holds_since(10 * SECOND)] == [(3, 0), (0, 4)]

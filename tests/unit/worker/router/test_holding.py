@@ -140,6 +140,7 @@ async def test_after_the_time_clients_get_the_page_and_later_ones_do_not_wait(no
         response = await haproxy.curl("http://a.test/", *flags)
         assert (response.status, response.body) == (503, "<p>Sorry")
     assert await count_held(node) == 1
+    assert sum(part.hold_failures for part in node.traffic) == 3
     assert await node.totals("web") == {"requests": 3, "server_errors": 3}
     await node.apply(restarting(route, stopped="next"))
     assert (await haproxy.curl("http://a.test/")).status == 503

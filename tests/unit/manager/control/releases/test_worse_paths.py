@@ -24,7 +24,7 @@ WITHOUT_PAGE = WORKING | {PAGE: [MISSING]}
 HARMLESS = {
     "unchanged": WORKING,
     "moved": WORKING | {PAGE: [RequestOutcome.REDIRECT]},
-    "behind-a-login": WORKING | {PAGE: [RequestOutcome.DENIED]},
+    "expired-sessions": WORKING | {PAGE: [RequestOutcome.DENIED, OK]},
     "stale-tabs": WORKING | {SCRIPT: [MISSING, OK]},
     "crawler": WORKING | {"GET /": [OK] * 40, "GET /wp-login.php": [ERROR]},
 }
@@ -53,6 +53,11 @@ def findings(site: Site) -> list[Finding]:
 
 def severities(site: Site) -> list[Severity]:
     return [item.severity for item in findings(site)]
+
+
+def test_release_that_denies_every_request_is_no_plain_success():
+    site = released({path: [RequestOutcome.DENIED] for path in WORKING})
+    assert (release_of(site, 2).state, len(findings(site))) == (State.SUCCEEDED, 1)
 
 
 def test_release_without_scripts_is_an_urgent_message_without_a_path():

@@ -1,22 +1,17 @@
 """Releases and replicas that hang or half work, with this system's HAProxy and with version 3."""
 
 import re
-import socket
-import threading
-from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager, suppress
+from collections.abc import Iterator
 from functools import partial
-from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 
 import pytest
 
 from core.settings.routes import ROUTER_NAME
 from tests.e2e.gallery.programs import GRPC_ROUTE, GRPCIO, TOMCAT, cluster_with, grpc_server, tomcat
+from tests.e2e.gallery.shop_visits import assert_reverted, get, visits, wait_for_successes
 from tests.e2e.routes.newer_haproxy import use_haproxy_3
 from tests.support.lab.cluster import Cluster
-from tests.support.lab.route_load import unverified_tls
 from tests.support.lab.routes import grpc_channel
 from tests.support.lab.shop import HOST, Shop, script
 from tests.support.waiting import wait_for
@@ -50,50 +45,6 @@ def web(version: str, bug: str = "", host: str = HOST, replicas: int = 1) -> dic
         "deploy": {"replicas": replicas},
         "x-routes": [{"host": host, "port": 8000}],
     }
-
-
-def get(shop: Shop, path: str = "/orders", host: str = HOST) -> bool:
-    with suppress(OSError, HTTPException), closing(HTTPConnection(host)) as connection:
-        connection.sock = socket.create_connection((shop.cluster.host("m1").address, 443), 5)
-        connection.sock = unverified_tls().wrap_socket(connection.sock, server_hostname=host)
-        connection.request("GET", path)
-        return connection.getresponse().status == 200
-    return False
-
-
-@contextmanager
-def visits(request: Callable[[], bool], pause: float = 0.25) -> Iterator[list[bool]]:
-    """Repeat the request, which must work before the block and after it. Return whether each has succeeded."""
-    results: list[bool] = []
-    stopped = threading.Event()
-
-    def repeat() -> None:
-        while not stopped.wait(pause):
-            pool.submit(lambda: results.append(request()))
-
-    wait_for("a first success", request)
-    with ThreadPoolExecutor(50) as pool:
-        pool.submit(repeat)
-        try:
-            wait_for_successes(results, round(min(20, 15 / pause)))
-            yield results
-            wait_for_successes(results, 3)
-        finally:
-            stopped.set()
-            print(f"{results.count(False)} of {len(results)} requests have failed")
-
-
-def wait_for_successes(results: list[bool], number: int) -> None:
-    wanted = len(results) + number
-    wait_for(f"{number} successes in a row", lambda: len(results) >= wanted and all(results[-number:]), timeout=120)
-
-
-def assert_reverted(shop: Shop, services: dict, evidence: str) -> None:
-    output = shop.deploy(services, exit_code=1)
-    assert shop.releases()[0]["State"] == "reverted"
-    assert "--accept-errors" in output
-    assert re.search(evidence, output)
-    assert re.search(evidence, shop.run("releases", "shop"))
 
 
 def wait_for_finding(cluster: Cluster, text: str) -> None:

@@ -1,0 +1,3 @@
+import pageAt from "./shop";
+
+export default pageAt("/");

@@ -35,8 +35,8 @@ _TO_BECOME_READY = {
     ReadyState.NOT_LISTENING: "if the program does not just start slowly, check the port's number and its output",
     ReadyState.WRONG_ADDRESS: ON_ALL_ADDRESSES,
     ReadyState.NO_RESPONSE: "if the program does not just load slowly, check that it speaks the route's protocol",
-    ReadyState.SERVER_ERROR: "correct the program, so that it responds to the route's path or `check`; to start it "
-    f"unchecked, set the service's label {ready.LABEL}={ready.OFF}",
+    ReadyState.SERVER_ERROR: "if the program does not just load slowly, let it respond to the route's path or `check`; "
+    f"to start it unchecked, set the service's label {ready.LABEL}={ready.OFF}",
 }
 
 
@@ -88,7 +88,8 @@ def assigned(view: View, live: Sequence[Task], now: int) -> Iterator[Finding]:
         yield Finding(Code.HEALTH, Severity.ERROR, message, task=unhealthy, is_undecided=True)
     elif running:
         count = f"{len(running)} {pluralize(len(running), 'task')} {'runs' if len(running) == 1 else 'run'}"
-        yield Finding(Code.RUNNING, Severity.NOTE, count, task=running[0])
+        newest_version = max(running, key=lambda task: task.spec_version)  # it may correct what the old one does wrong
+        yield Finding(Code.RUNNING, Severity.NOTE, count, task=newest_version)
 
 
 def _lack_of(task: Task) -> Readiness | None:

@@ -11,7 +11,7 @@ _OUTCOMES = {outcome.name.lower(): text for outcome, text in OUTCOME_TEXTS.items
 
 def live_note(release: api.Release) -> str:
     if release.get("WatchProlonged"):
-        return "some requests have failed or are still open, so the watch waits for more"
+        return "some requests have failed or are still open, so the watch waits for more. A server may still be loading"
     return f"the change is live. You may leave: {_watch_of(release)}"
 
 

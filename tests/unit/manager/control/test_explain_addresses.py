@@ -5,11 +5,12 @@ from dataclasses import replace
 import pytest
 
 from core.clock import SECOND
-from core.model import NetworkAddress, NetworkReference, PortConfig, PublishMode, Task, TaskSpec, TaskStatus
+from core.model import NetworkAddress, NetworkReference, PortConfig, PublishMode, Task, TaskSpec, TaskState, TaskStatus
 from core.settings.ready import of_sockets
 from manager.diagnosis import Code, Finding, Severity
 from manager.diagnosis.containers import with_facts
-from manager.diagnosis.tasks import of_closed_port
+from manager.diagnosis.tasks import assigned, of_closed_port
+from manager.state.store import Store
 from proto.streams_pb2 import ContainerFacts, ListeningSocket
 
 OWN, INGRESS = NetworkAddress("own", "10.0.0.9/24"), NetworkAddress("ingress", "10.254.0.5/16")
@@ -61,3 +62,10 @@ def test_failure_of_a_release_names_the_remedy_only_for_a_wrong_address(port, is
     readiness = of_sockets(TASK, [("10.0.0.9", port)], [3000], through_ingress=[3000])
     finding = of_closed_port(replace(TASK, status=TaskStatus(readiness=readiness)), "")
     assert ("HOSTNAME=0.0.0.0" in finding.remedy) is is_named
+
+
+def test_newest_version_is_inspected_during_a_switch():
+    old = replace(TASK, id="old", status=TaskStatus(state=TaskState.RUNNING))
+    new = replace(old, id="new", spec_version=2, meta=replace(old.meta, updated_at=SECOND))
+    (finding,) = assigned(Store(), [old, new], 2 * SECOND)
+    assert finding.task == new

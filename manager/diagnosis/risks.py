@@ -385,8 +385,11 @@ def _second_task(view: View, service: Service) -> Remedy:
     if is_router(service.spec.task):
         return Remedy(words, "pyswarm router update --global")
     has_data = any(mount.writes and mount.is_local and not mount.is_cache for mount in data_mounts(view, service))
-    if has_data or not settings_of(service.spec).routes:
+    routes = settings_of(service.spec).routes
+    if has_data or not routes:
         return Remedy("")
+    if not all(route.sticky for route in routes):
+        words += ", if the program shares its sessions between tasks or its routes get `sticky: true`"
     return Remedy(words, "pyswarm service scale NAME=2")
 
 

@@ -1,5 +1,6 @@
 """The predicted cost of each node's failure equals what the controllers do when the node really fails."""
 
+from collections.abc import Iterable
 from dataclasses import replace
 from random import Random
 
@@ -22,16 +23,19 @@ from core.model import (
     UpdateOrder,
     VolumeAction,
 )
+from core.model.routes import Route
+from core.settings.routes import route_labels
 from core.settings.volumes import BACKUP
 from core.versions import FORMER_AVAILABILITY
 from manager.diagnosis.risks import risks_of
 from manager.queries.finding import Code, Finding
-from tests.support.memory.small_cluster import spec
+from tests.support.memory.small_cluster import SmallCluster, spec
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 from tests.unit.manager.storage.test_volume_copies import back_up
+from tests.unit.manager.test_intersections import three_nodes, web
 
 
-def risks(cluster: VolumeCluster, managers: str = "abc") -> list[Finding]:
+def risks(cluster: SmallCluster, managers: Iterable[str] = "abc") -> list[Finding]:
     voters = [
         replace(cluster.node(name), manager=ManagerStatus("", False, Reachability.REACHABLE)) for name in managers
     ]
@@ -157,6 +161,15 @@ def test_node_under_pressure_has_no_room_for_a_rebalance(under_pressure, is_advi
     for name in under_pressure:
         cluster.change_node(name, description=replace(cluster.node(name).description, shortages=(Shortage.DISK,)))
     assert any("rebalance" in item.command for item in risks(cluster)) == is_advised
+
+
+@pytest.mark.parametrize("sticky", [False, True])
+def test_advice_to_add_a_replica_names_its_condition_unless_the_route_is_sticky(sticky):
+    site = three_nodes()
+    site.deploy(web("web:1", 1, labels=route_labels([Route("shop.test", port=80, sticky=sticky)])))
+    found = risks(site, managers=[node.id for node in site.store.nodes()])
+    (advice,) = (item.remedy for item in found if item.command.startswith("pyswarm service scale"))
+    assert ("shares its sessions" in advice, "`sticky: true`" in advice) == (not sticky, not sticky)
 
 
 def test_no_task_is_replaced_without_a_quorum():

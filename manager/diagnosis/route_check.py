@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from functools import cached_property
+from functools import cache, cached_property
 
 from core.errors import InvalidArgument
 from core.levels import LEVEL_0_3, LEVEL_0_4, LEVEL_0_5, LEVEL_0_6
@@ -10,7 +10,7 @@ from core.model import NodeState, Service, ServiceMode, Task, TaskState
 from core.model.router_messages import RouteServer
 from core.model.routes import Route
 from core.model.traffic import RouteStatus, RoutingStatus
-from core.settings.routes import HTTPS, OFF, ROUTER_NAME, routes_of, tls_of
+from core.settings.routes import HTTPS, OFF, ROUTER_NAME, hold_text, routes_of, tls_of
 from core.settings.service import settings_of
 from core.words import pluralize
 from manager.diagnosis.nodes import unserved_router_ports
@@ -37,6 +37,7 @@ from manager.queries.teams import team_of
 from manager.routing.certificates.choice import certificate_for
 from manager.routing.certificates.findings import of_certificate
 from manager.routing.claims import RouteClaims
+from manager.routing.holds import is_held
 from manager.routing.maintenance import maintenance_of
 from manager.routing.passwords import password_lines
 from manager.routing.router_keeper import MAKING_IMAGE, failed_upgrade, problem_of
@@ -90,7 +91,9 @@ class RouteCheck:
         tasks = sorted(view.tasks_of_service(service.id), key=lambda task: (is_dirty(view, task, service), task.slot))
         known = ServiceServers(routes)
         servers = [(task, known.servers[task.id]) for task in tasks if known.update(view, service, task.id)]
-        served, without_servers = self._served(service, routes), None
+        served = self._served(service, routes)
+        holds = not servers and is_held(view, service)
+        without_servers = cache(lambda hold: _without_servers(view, service, hold, self._now))
         for route in routes:
             url = url_of(view, route)
             if level_of(view) < LEVEL_0_3:
@@ -105,8 +108,7 @@ class RouteCheck:
                 if own := [(task, server) for task, server in servers if server.port_for(route)]:
                     found += self._of_servers(service, route, url, own, tuple(found))
                 else:
-                    without_servers = without_servers or _without_servers(view, service, self._now)
-                    found.append(without_servers)
+                    found.append(without_servers(route.hold if holds else 0))
             subject = Subject(SubjectKind.ROUTE, route.key)
             yield route, in_order(replace(finding, route=route, url=url, subject=subject) for finding in found)
 
@@ -278,7 +280,8 @@ def _not_in_effect(service: Service) -> Finding:
     return Finding(Code.ROUTE_LABELS, Severity.WARNING, message, "update pyswarm on all managers")
 
 
-def _without_servers(view: View, service: Service, now: int) -> Finding:
+def _without_servers(view: View, service: Service, hold: int, now: int) -> Finding:
+    """Return the finding of a route whose requests wait for the time `hold` (ns)."""
     name = service.spec.name
     if is_stopped(view, service):
         return Finding(Code.NO_SERVERS, Severity.NOTE, f"{name} is stopped, so its routes respond with the status 503")
@@ -290,6 +293,9 @@ def _without_servers(view: View, service: Service, now: int) -> Finding:
     is_starting = any(is_live(task) and task.status.state < TaskState.RUNNING for task in tasks)
     if Severity.ERROR not in severities and (is_starting or Severity.PROGRESS in severities):
         return Finding(Code.NO_SERVERS, Severity.PROGRESS, f"{name} has no healthy task yet", is_undecided=True)
+    if hold:
+        wait = f"the routers hold its requests for up to {hold_text(hold)}"
+        message = f"{name} has no healthy task after a planned stop: {wait}, and then respond with the status 503"
     return Finding(Code.NO_SERVERS, Severity.ERROR, message, "to see its tasks", command=f"pyswarm service ps {name}")
 
 

@@ -151,7 +151,7 @@ class Code(StrEnum):
     FAILING_REQUESTS = "failing-requests"
     """Most requests to a route fail or hang."""
     NO_SERVERS = "no-servers"
-    """A route has no healthy task, and responds with the status 503."""
+    """A route has no healthy task. It responds with the status 503, after a planned stop only when its `hold` ends."""
     CRON = "cron"
     """The next, failed, skipped or missed runs of a cron job."""
     AUTOSCALE = "autoscale"

@@ -15,6 +15,7 @@ from core.settings.stops import StopReason
 from manager.queries.nodes import hostname_of
 from manager.queries.sidecars import tasks_beside
 from manager.queries.tasks import is_dead, is_live, is_unplaceable, is_wanted
+from manager.routing.maintenance import maintenance_of
 from manager.routing.settings import outdated_routers
 from manager.state.store import View, slot_of
 
@@ -48,11 +49,19 @@ def planned_hold(view: View, spec: ServiceSpec) -> PlannedHold:
     shortest = min(routes, key=lambda route: route.hold)
     if not shortest.hold:
         return PlannedHold(why_not=f"the route {shortest.key} has `hold: off`")
-    if nodes := outdated_routers(view, LEVEL_0_7):
-        return PlannedHold(why_not=f"the router on {nodes} belongs to an earlier version of pyswarm")
-    if nodes := _routers_without_lua(view):
-        return PlannedHold(why_not=f"the router's HAProxy on {nodes} lacks Lua")
+    if why_not := _why_routers_cannot_hold(view):
+        return PlannedHold(why_not=why_not)
     return PlannedHold(shortest.hold)
+
+
+def is_held(view: View, service: Service) -> bool:
+    """Return whether all routers have been told to hold the requests of a service without servers.
+
+    They do so for each route's `hold`. Only they know whether that time is over.
+    """
+    if stopped_task(view, service, None) is None:
+        return False
+    return not maintenance_of(view, service) and not _why_routers_cannot_hold(view)
 
 
 def stopped_task(view: View, service: Service, earlier: Task | None) -> Task | None:
@@ -93,6 +102,14 @@ def _has_served(view: View, task: Task) -> bool:
 
 def _has_run(task: Task) -> bool:
     return task.status.state is TaskState.RUNNING or task.status.started_at > 0
+
+
+def _why_routers_cannot_hold(view: View) -> str:
+    if nodes := outdated_routers(view, LEVEL_0_7):
+        return f"the router on {nodes} belongs to an earlier version of pyswarm"
+    if nodes := _routers_without_lua(view):
+        return f"the router's HAProxy on {nodes} lacks Lua"
+    return ""
 
 
 def _routers_without_lua(view: View) -> str:

@@ -8,9 +8,10 @@ from core.clock import SECOND
 from core.errors import FailedPrecondition
 from core.model import Certificate, Cluster, Node, PortError, Router, RouterSpec, Service, Task, TaskState, TaskStatus
 from core.model.requests import Regression
-from core.model.router_messages import RouteError
+from core.model.router_messages import HOLD_ERROR, RouteError
 from core.model.traffic import NO_REPORTS, RouteCounts, RouteStatus, RoutingStatus
 from core.settings.routes import route_labels
+from core.settings.stops import StopReason
 from manager.diagnosis import Code, Finding, RouteCheck, Severity
 from manager.diagnosis.containers import with_facts
 from manager.diagnosis.route_check import answers, url_of
@@ -169,6 +170,24 @@ async def test_missing_tasks_are_an_error_unless_they_are_starting_or_not_wanted
     assert verdict(found(world)) == (ERROR, message, False)
     await world.edit_web(replicas=0)
     assert verdict(found(world)) == (NOTE, message, False)
+
+
+async def test_missing_task_after_a_planned_stop_names_the_wait_of_each_route(world: RouteWorld) -> None:
+    def messages() -> dict[str, str]:
+        return {item.route.path: item.message for item in found(world) if item.code is Code.NO_SERVERS}
+
+    at_once = "web has no healthy task, so its routes respond with the status 503"
+    held = "web has no healthy task after a planned stop: the routers hold its requests for up to 30s, and then respond"
+    await world.edit_web(labels=route_labels([SHOP, replace(SHOP, path="/api", hold=0)]), replicas=1)
+    await world.change(lambda tx: tx.delete(Task, "t2"))
+    ended = TaskStatus(state=TaskState.SHUTDOWN, started_at=1)
+    await world.edit(Task, "t1", status=ended, desired_state=TaskState.SHUTDOWN, stop_reason=StopReason.UPDATE)
+    await world.add_task("next", world.store.service("web"), slot=1)
+    await set_state(world, TaskState.PENDING, "next", err="no suitable node")
+    assert messages() == {"/": f"{held} with the status 503", "/api": at_once}
+
+    await world.edit(Node, "id-w1", route_errors=(RouteError(HOLD_ERROR, "no Lua"),))
+    assert messages() == {"/": at_once}
 
 
 async def test_routes_share_a_finding_about_their_service(world: RouteWorld) -> None:

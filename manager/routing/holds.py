@@ -85,7 +85,11 @@ def _stopped_for_successor(view: View, slot: Sequence[Task]) -> Task | None:
     served = [task for task in slot if _has_served(view, task)]
     if not served or any(map(is_live, served)):
         return None
-    last = max(reversed(served), key=lambda task: task.meta.updated_at)
+    # A node that comes back reports the end of its task long after the replacement has taken over.
+    last_start = max(task.status.started_at for task in served)
+    lost = [task for task in served if task.stop_reason == StopReason.NODE_DOWN]
+    recent = [task for task in served if task not in lost or task.status.started_at == last_start]
+    last = max(reversed(recent), key=lambda task: task.meta.updated_at)
     coming = [task for task in slot if is_wanted(task)]
     if last.stop_reason in _EVICTIONS:
         return None if all(map(is_unplaceable, coming)) else last

@@ -16,12 +16,11 @@ from core.model import (
     ServiceMode,
     ServiceSpec,
     Task,
-    TaskState,
     UpdateOrder,
 )
 from core.settings import volumes
 from core.settings.labels import STACK
-from core.settings.ready import udp_targets
+from core.settings.ready import Speaks, udp_targets
 from core.settings.releases import ORDER_KEY, Action, Method, State
 from core.settings.service import settings_of
 from manager.queries.bindings import absent_volume, exclusive_volumes
@@ -30,7 +29,7 @@ from manager.queries.members import quorum_of
 from manager.queries.paths import is_only_place
 from manager.queries.releases import has_mark, member_of, safe_release_of, services_of, unpacked
 from manager.queries.sidecars import is_sidecar, members_of, tasks_beside
-from manager.queries.tasks import is_live, replicas_of
+from manager.queries.tasks import replicas_of
 from manager.queries.unnamed import passes_to, unnamed_data_of
 from manager.queries.waits import is_irreplaceable
 from manager.state.store import Slot, View
@@ -187,10 +186,14 @@ def _is_unknown_server(service: Service) -> bool:
 
 
 def _lasting_port(view: View, service: Service) -> int:
-    """Return a port without HTTP on which clients stay connected to a running task; 0 if there is none."""
-    running = (task for task in view.tasks_of_service(service.id) if task.status.state is TaskState.RUNNING)
-    reports = (task.status.readiness for task in running if is_live(task) and task.status.readiness)
-    return min((port for report in reports for port in report.lasting_ports), default=0)
+    """Return a port without HTTP on which clients stay connected; 0 if there is none.
+
+    Earlier tasks count too, because a new one needs some seconds to see its clients.
+    """
+    reports = [task.status.readiness for task in view.tasks_of_service(service.id) if task.status.readiness]
+    lasting = {port for report in reports for port in report.lasting_ports}
+    with_http = {port for report in reports for port, name in report.protocols.items() if name != Speaks.OTHER}
+    return min(lasting - with_http, default=0)
 
 
 def _unknown_clients(view: View, service: Service) -> Iterator[Obstacle]:

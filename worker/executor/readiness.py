@@ -14,7 +14,7 @@ import re
 import socket
 import ssl
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import closing, suppress
 from dataclasses import replace
 from http import HTTPStatus
@@ -155,11 +155,14 @@ class ReadinessCheck:
             ports = [port for port in lasting if port not in STATELESS_PORTS][:MAX_OPEN_PORTS]
             for port in filter(self._may_ask, ports):
                 self._protocols[port] = Speaks.OTHER
-                self._update(self.latest, report)  # if the task crashes on the request, the next one sends none
+                # The port counts during the request. If the task crashes on it, the next one sends none.
+                self._update(replace(self.latest, lasting_ports=self._without_http(ports)), report)
                 await self._ask(self._own_address(port), port, _PEER_TIMEOUT)
-            others = tuple(port for port in ports if self._protocols.get(port, Speaks.OTHER) == Speaks.OTHER)
-            self._update(replace(self.latest, lasting_ports=others), report)
+            self._update(replace(self.latest, lasting_ports=self._without_http(ports)), report)
             await asyncio.sleep(LASTING)
+
+    def _without_http(self, ports: Iterable[int]) -> tuple[int, ...]:
+        return tuple(port for port in ports if self._protocols.get(port, Speaks.OTHER) == Speaks.OTHER)
 
     def _update(self, found: Readiness, report: Callable[[Readiness], None]) -> None:
         if (found := self._with_protocols(found)) != self.latest:

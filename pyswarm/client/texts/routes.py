@@ -4,5 +4,7 @@ from pyswarm.common import api
 
 
 def options_text(route: api.Route) -> str:
-    """Return the keys with which the route changes requests and responses, such as `strip,compress`."""
-    return ",".join(key.lower() for key in ("Strip", "Headers", "Compress", "Page") if route.get(key))
+    """Return the keys with which the route changes or limits requests and responses, such as `strip,compress`."""
+    return ",".join(
+        key.lower() for key in ("Strip", "Headers", "Compress", "Page", "Password", "Rate") if route.get(key)
+    )

@@ -48,6 +48,16 @@ def test_single_server_with_lasting_connections_of_another_protocol_stops_first(
     assert site.send(version(3, **fields), **options).release.services[0].plan.method == method
 
 
+@pytest.mark.parametrize(("protocol", "method"), [("other", Method.STOP_FIRST), ("http", Method.SWITCH)])
+def test_clients_of_an_earlier_task_count_until_the_port_speaks_http(protocol, method):
+    site = Site()
+    site.deploy(app("hub", "broker:1"), may_stop_first=("hub",))
+    report(site, newest_task(site), lasting_ports=(PORT,))
+    site.deploy(app("hub", "broker:2"), may_stop_first=("hub",))
+    report(site, newest_task(site), protocols={PORT: protocol})
+    assert site.send(app("hub", "broker:3"), may_stop_first=("hub",)).release.services[0].plan.method == method
+
+
 def test_broker_never_runs_twice_in_an_update_and_its_revert():
     site = Site()
     site.deploy(app("hub", "broker:1", rollback=SAFE_UPDATE), may_stop_first=("hub",))

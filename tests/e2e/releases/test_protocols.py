@@ -72,11 +72,12 @@ async def test_lasting_connection_is_reported_unless_its_port_speaks_http(protoc
         check = ReadinessCheck(Task(peers=Peers(watches_connections=True)), os.getpid(), frozenset([port]))
         known = Readiness(ReadyState.READY, port, open_ports=(port,))
         watching = asyncio.create_task(check.watch(known, 0, reports.append))
-        await eventually("the result is reported", lambda: len(reports) == 2)
+        result = replace(known, protocols={port: protocol}, lasting_ports=(port,) if protocol is Speaks.OTHER else ())
+        await eventually("the result is reported", lambda: lines and reports[-1] == result)
+        await asyncio.sleep(10 * readiness.LASTING)  # further readings must change nothing
         watching.cancel()
         client.close()
-    lasting = (port,) if protocol is Speaks.OTHER else ()
-    assert (reports[-1], len(lines)) == (replace(known, protocols={port: protocol}, lasting_ports=lasting), 1)
+    assert (reports[0].lasting_ports, reports[-1], len(lines)) == ((port,), result, 1)
 
 
 def as_from_another_host(pid: int, port: int) -> list:

@@ -64,7 +64,9 @@ class Site(Shop, RouterCluster):
 
     def report_status(self, node_id, task_id, status) -> None:
         task = self.task(task_id)
-        if ready.LABEL in task.spec.service_labels and status.state >= TaskState.RUNNING:
+        if status.state > TaskState.RUNNING and task.status.readiness:  # an agent keeps its last report
+            status = replace(status, readiness=task.status.readiness)
+        elif ready.LABEL in task.spec.service_labels and status.state >= TaskState.RUNNING:
             listening = Readiness(ReadyState.READY, PORT, open_ports=(PORT,))
             is_deaf = task.spec.container.image.startswith("deaf:")
             status = replace(status, readiness=Readiness(port=PORT) if is_deaf else listening)

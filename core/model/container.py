@@ -3,8 +3,13 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from core.clock import SECOND
 from core.model.run_options import RunOptions
 from core.model.states import MountType
+
+HEALTH_INTERVAL = 30 * SECOND
+HEALTH_RETRIES = 3
+"""The Docker Engine's defaults for a health check."""
 
 
 @dataclass(frozen=True, slots=True)

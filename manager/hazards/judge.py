@@ -45,6 +45,7 @@ _RULES: tuple[Callable[[View, Proposal], Iterable[Hazard]], ...] = (
     nodes.removal,
     quorum.nodes,
     quorum.waiting_updates,
+    quorum.hasty_updates,
     quorum.new_quorums,
     quorum.restores,
 )

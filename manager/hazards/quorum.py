@@ -3,9 +3,11 @@
 from collections.abc import Iterator
 
 from core.model import Node, Volume, VolumeAction
+from core.model.container import HEALTH_INTERVAL, HEALTH_RETRIES
 from core.settings.hazards import HazardCode
 from core.settings.quorum import LABEL
 from core.settings.service import settings_of
+from core.units import format_duration
 from manager.hazards.departures import reasons_to_leave
 from manager.hazards.proposal import Hazard, Proposal, service_changes
 from manager.hazards.services import restarted_services
@@ -42,6 +44,26 @@ def waiting_updates(view: View, proposal: Proposal) -> Iterator[Hazard]:
                 f"only {count} of the members of {service.spec.name} are healthy, so the update cannot restart these "
                 f"while the quorum is {quorum}. Repair the others, or lower {LABEL} and accept an outage",
                 service=service.spec.name,
+            )
+
+
+def hasty_updates(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    """Warn if an update or its rollback goes on before a health check can notice that it has broken another member."""
+    for service in restarted_services(view, proposal):
+        spec = proposal.specs.get(service.spec.name, service.spec)
+        check = spec.task.container.health_check
+        if not settings_of(spec).quorum or check is None or check.test == ("NONE",):
+            continue
+        needed = (check.interval or HEALTH_INTERVAL) * (check.retries or HEALTH_RETRIES)
+        configs = {"update_config": spec.update, "rollback_config": spec.rollback}
+        hasty = [key for key, config in configs.items() if config is None or config.delay < needed]
+        if hasty:
+            wait = format_duration(needed)
+            yield Hazard(
+                HazardCode.QUORUM,
+                f"a broken member of {spec.name} still counts for up to {wait}, so the next one may stop although "
+                f"the quorum needs it. Set `delay: {wait}` in {' and '.join(hasty)}",
+                service=spec.name,
             )
 
 

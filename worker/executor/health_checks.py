@@ -9,14 +9,14 @@ from typing import Any, NamedTuple
 from core.clock import SECOND
 from core.known_software import is_store
 from core.model import HealthCheck, TaskSpec
+from core.model.container import HEALTH_INTERVAL, HEALTH_RETRIES
 from core.settings.service import settings_of
 from worker.listeners import is_open_to_clients
 
 EARLY_INTERVAL = SECOND
 """With the label of the start period, the longest time (ns) between checks until the task has been healthy."""
-_INTERVAL = _TIMEOUT = 30 * SECOND
+_TIMEOUT = 30 * SECOND
 _START_INTERVAL = 5 * SECOND
-_RETRIES = 3
 
 
 class EarlyPlan(NamedTuple):
@@ -49,7 +49,7 @@ def effective_check(spec: TaskSpec, image_config: Mapping[str, Any]) -> HealthCh
     test = tuple(own.test or image.get("Test") or ())
     if test[:1] not in (("CMD",), ("CMD-SHELL",)):
         return None
-    interval = own.interval or image.get("Interval") or _INTERVAL
+    interval = own.interval or image.get("Interval") or HEALTH_INTERVAL
     start_period = settings_of(spec).ready.start_period
     start_interval = _START_INTERVAL
     if start_period:
@@ -60,7 +60,7 @@ def effective_check(spec: TaskSpec, image_config: Mapping[str, Any]) -> HealthCh
         timeout=own.timeout or image.get("Timeout") or _TIMEOUT,
         start_period=own.start_period or max(image.get("StartPeriod") or 0, start_period),
         start_interval=own.start_interval or image.get("StartInterval") or min(interval, start_interval),
-        retries=own.retries or image.get("Retries") or _RETRIES,
+        retries=own.retries or image.get("Retries") or HEALTH_RETRIES,
     )
 
 

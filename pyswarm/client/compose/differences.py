@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import PurePosixPath
 
 from core.clock import SECOND
+from core.model.container import HEALTH_INTERVAL, HEALTH_RETRIES
 from core.settings.labels import COMPOSE_SERVICE
 from core.settings.socket_mounts import is_engine_socket
 from core.units import format_duration
@@ -13,7 +14,6 @@ from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.sidecars import stated_mode
 from pyswarm.client.compose.start_order import COMPLETED, HEALTHY, is_awaited
 
-_DEFAULT_INTERVAL, _DEFAULT_RETRIES = 30 * SECOND, 3
 _SHORT_START = 30 * SECOND
 """Many servers need longer than this for their first start."""
 
@@ -98,7 +98,7 @@ def _unnamed_volumes(service: Section, key: str) -> Iterator[str]:
 def _short_start(check: Section) -> Iterator[str]:
     if check.flag("disable") or "start_period" in check or check.texts("test") == ["NONE"]:
         return
-    allowed = (check.duration("interval") or _DEFAULT_INTERVAL) * (check.whole("retries") or _DEFAULT_RETRIES)
+    allowed = (check.duration("interval") or HEALTH_INTERVAL) * (check.whole("retries") or HEALTH_RETRIES)
     if allowed < _SHORT_START:
         yield check.warning(
             "",

@@ -7,10 +7,10 @@ from typing import Any
 
 from core.clock import SECOND
 from core.model import HealthCheck
+from core.model.container import HEALTH_RETRIES
 from worker.executor.containers import unhealthy_error
 
 _START_INTERVAL_API = (1, 44)
-_DEFAULT_RETRIES = 3
 
 
 class Health(Enum):
@@ -60,7 +60,7 @@ def health_of_state(state: Mapping[str, Any], check: Mapping[str, Any] | None = 
     found = state.get("Health") or {}
     status = found.get("Status", "none")
     health = Health.HEALTHY if status == "none" else parse_health(status)
-    if health is Health.UNHEALTHY and found["FailingStreak"] < ((check or {}).get("Retries") or _DEFAULT_RETRIES):
+    if health is Health.UNHEALTHY and found["FailingStreak"] < ((check or {}).get("Retries") or HEALTH_RETRIES):
         return Health.STARTING
     return health
 
@@ -89,7 +89,7 @@ def decisive_check(state: Mapping[str, Any], check: Mapping[str, Any]) -> Mappin
     """
     health = state.get("Health") or {}
     log: list[Mapping[str, Any]] = health.get("Log") or []
-    later = 0 if state["Running"] else health.get("FailingStreak", 0) - (check.get("Retries") or _DEFAULT_RETRIES)
+    later = 0 if state["Running"] else health.get("FailingStreak", 0) - (check.get("Retries") or HEALTH_RETRIES)
     return log[max(0, len(log) - 1 - later)] if log and later >= 0 else None
 
 

@@ -9,6 +9,7 @@ from core.errors import FailedPrecondition, ServiceRefused
 from core.levels import LEVEL_0_4
 from core.model import (
     Availability,
+    HealthCheck,
     ManagerStatus,
     NodeSpec,
     NodeState,
@@ -248,6 +249,20 @@ def test_needed_member_that_is_unhealthy_is_not_drained_but_can_be_emptied():
         cluster.set_node(2, DRAINED)
     cluster.command(VolumeAction.FORGET, "data-2")
     assert 2 not in cluster.untouched()
+
+
+@pytest.mark.parametrize(
+    ("update", "rollback", "advice"),
+    [(0, 0, "update_config and rollback_config"), (15, 14, "rollback_config"), (15, 15, "")],
+)
+def test_update_warns_if_its_delay_is_shorter_than_the_health_check_needs(update: int, rollback: int, advice: str):
+    wanted = database()
+    container = replace(wanted.task.container, health_check=HealthCheck(("CMD", "check"), interval=5 * SECOND))
+    delays = {"update": UpdateConfig(delay=update * SECOND), "rollback": UpdateConfig(delay=rollback * SECOND)}
+    cluster = Members(replace(wanted, task=replace(wanted.task, container=container), **delays))
+    hazards = hazards_of(cluster.store, Proposal(restarted=["db"]))
+    found = [hazard.message.partition("Set `delay: 15s` in ")[2] for hazard in hazards]
+    assert found == ([advice] if advice else [])
 
 
 def test_update_waits_for_a_lost_member_and_says_so():

@@ -1,6 +1,6 @@
 """Pins a service's image to its digest, so that all nodes run the same version."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from urllib.parse import quote
 
 from core.docker.images import RATE_LIMITED
@@ -49,8 +49,18 @@ def pin_image(client: Client, template: api.TaskSpec, headers: Mapping[str, str]
     if "@" not in image:
         container["Image"] = f"{image}@{found['Descriptor']['digest']}"
     if platforms := found.get("Platforms"):
-        template.setdefault("Placement", {})["Platforms"] = [_platform(platform) for platform in platforms]
+        template.setdefault("Placement", {})["Platforms"] = _platforms(platforms)
     return ""
+
+
+def _platforms(listed: Sequence[Mapping[str, str]]) -> list[api.Platform]:
+    """Return the placement's platforms for those that a registry lists."""
+    platforms = [_platform(platform) for platform in listed]
+    known = [platform for platform in listed if platform.get("architecture") != "unknown"]
+    if known and all(platform.get("architecture") == "arm" for platform in known):
+        # The managers read an empty architecture as `arm` only beside a named one.
+        platforms.append(omit_zero(Architecture="arm", OS=known[0].get("os", "")))
+    return platforms
 
 
 def _platform(platform: Mapping[str, str]) -> api.Platform:

@@ -43,6 +43,18 @@ async def test_plan_deploy_and_explain_name_the_skipped_node(
     assert NOTE in (await pyswarm("service", "explain", "shop_agent")).stdout
 
 
+@pytest.mark.parametrize("attestations", [[], [{"architecture": "unknown", "os": "unknown"}]])
+async def test_image_only_for_32_bit_arm_runs_only_on_arm(
+    cluster: MemoryCluster, engine: FakeEngine, socket_path: Path, attestations: list
+) -> None:
+    listed = [{"architecture": "arm", "os": "linux", "variant": "v7"}, *attestations]
+    found = {"Descriptor": {"digest": f"sha256:{'1' * 64}"}, "Platforms": listed}
+    engine.responses["/distribution/busybox:latest/json"] = found
+    pyswarm = PyswarmCli(socket_path)
+    await pyswarm("service", "create", "--mode=global", "--name=agent", "busybox")
+    assert (await pyswarm("service", "ps", "--format={{.Node}}", "agent")).stdout == "pi\n"
+
+
 async def test_image_for_no_node_is_an_error_with_a_remedy(cluster: MemoryCluster, socket_path: Path) -> None:
     flags = ("--no-resolve-image", "--mode=global", "--platform=linux/s390x", "--name=agent")
     pyswarm = PyswarmCli(socket_path)

@@ -30,7 +30,7 @@ _HEADER = "X-Pyswarm-Passphrase"
 _LONGEST_LIST = 1000
 LOST_TOKENS = (
     "All users' tokens and invitations are gone, also those of CI: make new ones with `pyswarm user invite` and "
-    "`pyswarm user token`."
+    "`pyswarm user token`. Users who were removed after the backup are back: check `pyswarm user ls`."
 )
 _BYTE_ORDER_MARK = "\ufeff"
 

@@ -341,6 +341,7 @@ class Client:
 
     def _read(self, method: str, path: str, query: Query, body: Body, headers: Headers, effect: Effect) -> bytes:
         """Make a call, and return the whole body of its response."""
+        self._check_engine()  # it may choose the API version, which is part of the target
         target = self._target(path, query)
         key = _key(target, body, headers)
 

@@ -7,12 +7,13 @@ import tarfile
 from base64 import b64decode
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
+from pathlib import PurePosixPath
 from types import SimpleNamespace
 from typing import NamedTuple
 
 from core.docker.tar_trees import CONTENT, pack, reason_of, root_name, unpack
 from core.errors import InvalidArgument
-from pyswarm.client.connection import Client, path_to
+from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.container_command import CommandFailed, output_of
 from pyswarm.client.errors import OperationFailed
 from pyswarm.common import api
@@ -22,6 +23,7 @@ _GO_FOLDER = 1 << 31
 _ROOT = (0, 0)
 _CANNOT_RUN = (126, 127)
 """The exit codes for a missing program."""
+_SYSTEM_FOLDERS = ("/dev", "/proc", "/sys")
 _DESCRIBE = """
 if [ -L "$1" ]; then echo link; readlink -f "$1" || readlink "$1"
 elif [ -d "$1" ]; then echo folder
@@ -109,8 +111,28 @@ class RemoteWithTar(Remote):
         except CommandFailed as error:
             reason = error.message
             if error.exit_code in _CANNOT_RUN:
-                reason = "a deployer needs `sh`, `tar` and `readlink` in the image: add them, or ask an admin"
+                reason = "a deployer, and a copy in a tmpfs, need `sh`, `tar` and `readlink` in the image: add them"
             raise OperationFailed(f"cannot copy: {reason}") from None
+
+
+def remote_path(client: Client, container: str, path: str) -> Remote:
+    """Return the path with the way of copying that the user may use, and that reaches the path."""
+    if client.is_admin and not _is_hidden_from_engine(client, container, path):
+        return Remote(client, container, path)
+    return RemoteWithTar(client, container, path)
+
+
+def _is_hidden_from_engine(client: Client, container: str, path: str) -> bool:
+    """Return whether the path is in a filesystem that exists only inside the container.
+
+    The engine would copy to the folder underneath and report success, and the container would never see the file.
+    """
+    found = client.get(ApiPath[api.ContainerMounts](f"{path_to('/containers', container)}/json"))
+    is_hidden = dict.fromkeys((*_SYSTEM_FOLDERS, *(found["HostConfig"].get("Tmpfs") or ())), True)
+    is_hidden |= {mount["Destination"]: mount["Type"] == "tmpfs" for mount in found["Mounts"] or ()}
+    place = PurePosixPath(posixpath.normpath(posixpath.join("/", path)))
+    innermost = max(filter(place.is_relative_to, is_hidden), key=len, default=None)
+    return innermost is not None and is_hidden[innermost]
 
 
 def download(source: Remote, destination: str, follows_link: bool, keeps_owners: bool) -> None:

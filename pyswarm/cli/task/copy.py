@@ -7,7 +7,7 @@ import click
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.task.exec import container_of
 from pyswarm.client.connection import Client
-from pyswarm.client.copying import Remote, RemoteWithTar, download, upload
+from pyswarm.client.copying import download, remote_path, upload
 
 _CHUNK = 1 << 16
 
@@ -29,8 +29,7 @@ def copy(client: Client, source: str, destination: str, archive: bool, follow_li
     target, _, path = (source if _is_remote(source) else destination).partition(":")
     if not (path and source and destination):
         raise click.UsageError("a path cannot be empty")
-    kind = Remote if client.is_admin else RemoteWithTar
-    remote = kind(client, container_of(client, target), path)
+    remote = remote_path(client, container_of(client, target), path)
     if source == "-":
         remote.write(iter(lambda: sys.stdin.buffer.read(_CHUNK), b""))
     elif destination == "-":

@@ -7,6 +7,7 @@ tests/e2e/places/test_guide.py the guide for several places.
 """
 
 import re
+import shutil
 from collections.abc import Iterator
 from contextlib import ExitStack
 from functools import partial
@@ -183,3 +184,11 @@ def test_guides_work_as_written(reader: LabReader, guides: tuple[str, ...]) -> N
     assert sorted((*GUIDES, *FAILOVER, "several-places")) == sorted(page.stem for page in (DOCS / "guides").iterdir())
     for guide in guides:
         reader.follow(guide, reader.events().get(guide, {}))
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("guides", [("../../README",)])
+def test_readme_works_as_written(reader: LabReader, guides: tuple[str, ...]) -> None:
+    shutil.copytree(EXAMPLES / "hello", reader.shop, dirs_exist_ok=True)
+    (reader.shop / ".env").write_text("POSTGRES_PASSWORD=example\n")
+    reader.follow(*guides, {})

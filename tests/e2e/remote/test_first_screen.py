@@ -20,7 +20,6 @@ import pytest
 
 from pyswarm.tools.dev.image import built_from_busybox
 from tests.support.lab.cluster import fetch
-from tests.support.manual import has_lines
 from tests.support.system.debian_machine import build_package
 from tests.support.system.new_machines import laptop, machines
 from tests.support.waiting import wait_for
@@ -30,6 +29,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 
 __all__ = ["laptop", "machines"]
 PROJECT = Path(__file__).parents[3]
+HELLO = PROJECT / "examples/hello"
 ENGINE = ("docker.io", "docker-cli", "docker-buildx")
 OTHER_ENGINE = os.environ.get("PYSWARM_TEST_ENGINE")
 SHOP = """
@@ -45,15 +45,13 @@ volumes: {data: }
 BACKUPS = "/srv/backups"
 
 
-def first_screen(addresses):
-    """Return the README's first commands with the machines' addresses, and the output that it shows."""
-    lines = re.search(r"(?s)```console\n(.*?)```", (PROJECT / "README.md").read_text())[1]
+def first_screen():
+    """Return the README's commands that set up the machines. tests/e2e/examples/test_guides.py runs the others."""
+    lines = re.search(r"(?s)```sh\n(.*?)pyswarm router", (PROJECT / "README.md").read_text())[1]
     lines = lines.replace("root@192.0.2.1", "root@m1").replace("root@192.0.2.2", "root@w1")
     if encryption_problem(userspace=False):  # the machines share this kernel
         lines = lines.replace(" --encrypt-networks", "")
-    lines = lines.replace("192.0.2.2", addresses["w1"]).splitlines()
-    commands = [shlex.split(line[2:], comments=True) for line in lines if line.startswith("$ ")]
-    return commands, "\n".join(line for line in lines if not line.startswith("$ "))
+    return [shlex.split(line, comments=True) for line in lines.splitlines()]
 
 
 def new_host(machines, name):
@@ -120,7 +118,7 @@ def test_cluster_of_the_readme_lives_from_init_to_purge_on_debian_13(machines, l
 
     package = build_package()
     m1, w1 = (new_host(machines, name) for name in ("m1", "w1"))
-    (install, init, add, cd, deploy, curl), shown = first_screen(machines.addresses)
+    install, init, add = first_screen()
 
     tools = {"UV_TOOL_DIR": str(tmp_path / "uv"), "UV_TOOL_BIN_DIR": str(laptop.folder / "bin"), "UV_SYSTEM_CERTS": "1"}
     subprocess.run(
@@ -139,13 +137,12 @@ def test_cluster_of_the_readme_lives_from_init_to_purge_on_debian_13(machines, l
     assert "the Docker Engine starts containers" in w1.run("pyswarm", "check").stdout
     assert "io.containerd.snapshotter" in w1.run("docker", "info").stdout
     m1.run("docker", "import", "-", "busybox", input=built_from_busybox())  # the machines reach no registry
-    deployed = laptop.pyswarm(*deploy[1:], cwd=PROJECT / cd[1], stderr=subprocess.STDOUT).stdout
-    page = (PROJECT / cd[1] / "www/index.html").read_text().strip()
-    assert subprocess.check_output([*curl, "-s", "--noproxy", "*"], text=True).strip() == page
-    assert has_lines(deployed + page, shown), deployed
+    assert "Release 1 succeeded" in pyswarm("stack", "deploy", cwd=HELLO)
+    page = (HELLO / "www/index.html").read_text().strip()
+    assert fetch(machines.addresses["w1"], 8080) == page
 
     project, root = tmp_path / "shop", tmp_path / "root.pem"
-    shutil.copytree(PROJECT / cd[1], project)
+    shutil.copytree(HELLO, project)
     (project / "compose.yml").write_text(SHOP)
     assert "Available at https://shop.test" in pyswarm("stack", "deploy", "shop", cwd=project)
     root.write_text(laptop.pyswarm("cert", "root").stdout)

@@ -23,6 +23,7 @@ from pyswarm.client.deployment.routes import report_removed_routes
 from pyswarm.client.deployment.service_waiting import report_schedules
 from pyswarm.client.deployment.side_effects import warn_of_data, warn_of_deployment
 from pyswarm.client.deployment.stack_images import Headers, prepare_services
+from pyswarm.client.deployment.too_large import check_migrations
 from pyswarm.client.errors import OperationFailed
 from pyswarm.client.images.upload import across_managers
 from pyswarm.client.lookups import objects_of, services_by_name, specs_of
@@ -74,6 +75,8 @@ def deploy_stack(client: Client, prepared: Prepared, options: DeployOptions, rep
     desired, before, headers, hints, is_release = prepared
     response = try_release(client, desired, headers, options, reporter) if is_release else None
     if not response:
+        if options.has_releases:
+            check_migrations(client, desired, before, options, reporter)
         deploy_directly(client, desired.without_leader(), before, headers, hints, options, reporter)
         return
     stack, release = desired.name, response.get("Release")

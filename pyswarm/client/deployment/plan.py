@@ -25,6 +25,7 @@ from pyswarm.client.deployment.side_effects import (
     warn_of_deployment,
 )
 from pyswarm.client.deployment.stack_images import Headers, prepare_services
+from pyswarm.client.deployment.too_large import check_migrations
 from pyswarm.client.lookups import network_names, objects_of, objects_read, services_by_name, specs_of
 from pyswarm.client.reads import Read
 from pyswarm.client.stopping import is_job, resumed
@@ -67,6 +68,8 @@ def plan_stack(
     tried = None
     if options.has_releases:
         tried = try_release(client, desired, headers, options, reporter, is_dry_run=True)
+        if tried is None:
+            check_migrations(client, desired, existing, options, reporter)
     warn_of_deployment(client, desired, existing, tried, options, reporter, others=known)
     if tried:
         for note in _release_notes(client, desired.name, tried):

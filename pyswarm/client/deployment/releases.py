@@ -109,11 +109,11 @@ def try_release(
             raise OperationFailed(f"--ttl needs a release, but {error.reason}") from None
         if options.strict:
             raise OperationFailed(f"--strict needs a release, but {error.reason}") from None
-        reporter.warn(
+        reporter.warn_once(
             f"WARNING: {error.reason}\n"
             "`stack deploy` changes the services one by one instead. "
-            "No backup precedes a migration. "
-            "Updates do not wait for migrations, and only --rollback-on-failure undoes a failure."
+            "Updates do not wait for migrations, no requests are watched, and only --rollback-on-failure undoes a "
+            "failure."
         )
         return None
 

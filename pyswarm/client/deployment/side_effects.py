@@ -55,7 +55,7 @@ def warn_of_deployment(
         client.prefetch([Read("/networks"), *compare_reads(desired)])
     networks = network_names(client) if may_change else {}
     if plans is None:
-        replaced = _restarted(client, desired, existing, networks)
+        replaced = restarted_services(client, desired, existing, networks)
     else:
         replaced = [spec for name, spec in specs.items() if "Method" in plans.get(name, {})]
     running = running_tasks(client, desired.name, existing)
@@ -66,7 +66,7 @@ def warn_of_deployment(
         warn_of_moves(specs_of(existing), specs, networks, tried, options, reporter)
 
 
-def _restarted(
+def restarted_services(
     client: Client, desired: DesiredStack, existing: Mapping[str, api.Service], networks: Mapping[str, str]
 ) -> list[api.ServiceSpec]:
     """Return the desired specs that replace the tasks of existing services. The specs' images must be resolved."""

@@ -314,16 +314,56 @@ async def test_stack_that_is_too_large_for_a_release_is_deployed_directly_with_a
     assert len(shop.cluster.services) == 22
 
 
-async def test_stack_that_is_too_large_for_a_release_does_not_migrate_without_its_backup(shop: Shop):
+def write_large_stack(shop: Shop, version: int) -> None:
+    shop.write(version, migrates=True)
+    shop.file.write_text(json.dumps({"services": json.loads(shop.file.read_text())["services"] | large_services()}))
+
+
+async def test_stack_that_is_too_large_for_a_release_names_its_migration_first_and_a_script_goes_on(shop: Shop):
+    write_large_stack(shop, 2)
+    for verb in ("plan", "deploy"):
+        done = await shop.pyswarm.run("stack", verb, *shop.command[2:], "--detach")
+        assert "! new versions can start before the end of shop_migrate" in done.stderr
+    assert (done.exit, shop.image()) == (0, "app:2")
+    assert "! new versions" not in (await shop.pyswarm(*shop.command, "--detach")).stderr
+    write_large_stack(shop, 3)
+    assert "! new versions" not in (await shop.pyswarm(*shop.command, "--detach", "shop_migrate")).stderr
+    assert (shop.image("migrate"), shop.image()) == ("app:3", "app:2")
+    undone = await shop.pyswarm("stack", "rollback", "--detach", "shop")
+    assert "! shop_migrate runs again in its earlier version" in undone.stderr
+
+
+@pytest.mark.parametrize(
+    ("flags", "keys", "code", "image"),
+    [((), b"\n", 1, "app:1"), ((), b"n\n", 0, "app:2"), (("--rollback-on-failure=false",), b"", 0, "app:2")],
+)
+async def test_person_is_asked_before_a_large_stack_migrates_without_an_order(shop: Shop, flags, keys, code, image):
+    write_large_stack(shop, 2)
+    async with shop.pyswarm.on_a_terminal(*shop.command, "--detach", *flags) as terminal:
+        if keys:
+            await terminal.shows("Cancel the deployment?")
+            assert len(shop.cluster.services) == 2
+            terminal.press(keys)
+        assert (await terminal.ended(), shop.image()) == (code, image)
+
+
+@pytest.mark.parametrize(("config_count", "limit"), [(0, "900KiB"), pytest.param(14, "16MiB", marks=pytest.mark.slow)])
+async def test_stack_that_is_too_large_for_a_release_does_not_migrate_without_its_backup(
+    shop: Shop, config_count: int, limit: str
+):
+    shop.file.with_name("large").write_text("x" * 950_000)
+    configs = {f"c{number}": {"file": "large"} for number in range(config_count)}
     await run_database(shop.cluster, Mount(source="data", target="/data"))
     await shop.pyswarm("volume", "update", "data", "--backup=nas", "--backup-on-migration=true")
-    shop.write(2, migrates=True, volumes=["data:/data:ro"])
+    shop.write(2, migrates=True, volumes=["data:/data:ro"], configs=list(configs))
     services = json.loads(shop.file.read_text())["services"] | large_services()
-    shop.file.write_text(json.dumps({"services": services, "volumes": {"data": {"external": True}}}))
+    shop.file.write_text(
+        json.dumps({"services": services, "volumes": {"data": {"external": True}}, "configs": configs})
+    )
     for verb in ("plan", "deploy"):
         refused = await shop.pyswarm.run("stack", verb, *shop.command[2:])
         assert "cannot back up volume data before the migration: this needs a release" in refused.stderr
-        assert (refused.exit, len(shop.cluster.services)) == (1, 3)
+        assert (refused.exit, limit in refused.stderr, len(shop.cluster.services)) == (1, True, 3)
     await shop.pyswarm("volume", "update", "data", "--backup-on-migration=false")
     assert "one by one" in (await shop.pyswarm(*shop.command, "--detach")).stderr
 

@@ -29,7 +29,7 @@ from pyswarm.client.errors import OperationFailed, fail_if, unless_not_found
 from pyswarm.client.hazards import check_change
 from pyswarm.client.lookups import network_names, services_by_name, services_of, specs_of
 from pyswarm.client.progress.stack import ServiceProgress
-from pyswarm.client.workloads import group_of, with_kept_count
+from pyswarm.client.workloads import group_of, migrations_in, with_kept_count
 from pyswarm.common import api
 from pyswarm.common.references import ID_KEY, NAME_KEY, file_references
 from pyswarm.common.spec_changes import changes, other_versions
@@ -107,6 +107,8 @@ def plan_restoration(
     }
     removed = [existing[name] for name, spec in specs.items() if spec is None and name in existing]
     check_routes(client, list(changed.values()), [service["Spec"]["Name"] for service in removed])
+    for name in sorted(migrations_in(specs_of(existing).values()) & changed.keys()):
+        reporter.warn(f"! {name} runs again in its earlier version, because the stack was changed without a release")
     return Restoration(existing, removed, list(changed.values()), headers)
 
 

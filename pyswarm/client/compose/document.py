@@ -21,6 +21,8 @@ limit."""
 
 _MAX_EVENTS = 3 * MAX_VALUES
 _MERGE = "<<"
+_HEADERS = ["x-routes", "headers"]
+"""The values below these keys stay text, so that `1.10` is not sent as `1.1`."""
 _STANDARD_TAG = "tag:yaml.org,2002:"
 _TYPED_TAGS = tuple(f"{_STANDARD_TAG}{name}" for name in ("bool", "float", "int", "null"))
 _RESET, _OVERRIDE = "!reset", "!override"
@@ -195,6 +197,8 @@ class _Builder:
         self._events = events
         self._position = self._count = self._length = 0
         self._cleared: list[KeyPath] = []
+        self._keys: list[str] = []
+        """The keys that lead to the next value, also through lists."""
         self._anchor_of: dict[int, int] = {}
         """For the position of each alias, the position of the last anchor with its name."""
         anchors: dict[str, int] = {}
@@ -283,13 +287,20 @@ class _Builder:
                 merged = value if isinstance(value, Items) else [value]
                 if not all(isinstance(item, Table) for item in merged):
                     raise StackError(place, "", "`<<` takes a mapping or a list of mappings, like `<<: *name`")
-            elif (value := self._value(None if path is None else (*path, key), depth + 1)) is not _REMOVED:
+            elif (value := self._value_of(key, path, depth)) is not _REMOVED:
                 table.put(key, value, place)
         for source in merged:
             for key in source:
                 if key not in table and key not in lines:
                     table.put(key, source[key], source.places[key])
         return table
+
+    def _value_of(self, key: str, path: KeyPath | None, depth: int) -> Any:
+        """Return the next value, which has this key in the mapping at `path`."""
+        self._keys.append(key)
+        value = self._value(None if path is None else (*path, key), depth + 1)
+        self._keys.pop()
+        return value
 
     def _scalar(self, event: Any) -> Any:
         place = self._place(event)
@@ -301,6 +312,8 @@ class _Builder:
                 return base64.b64decode(event.value).decode()
             except ValueError:
                 raise StackError(place, "", "the value with the tag `!!binary` must be UTF-8 text in base64") from None
+        if self._keys[-3:-1] == _HEADERS and event.value not in _NULLS:
+            return event.value
         is_plain = not event.style and (event.tag is None or event.tag == _OVERRIDE)
         return resolved(event.value) if is_plain or event.tag in _TYPED_TAGS else event.value
 

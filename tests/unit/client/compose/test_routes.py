@@ -107,3 +107,16 @@ secrets: {chain: {file: chain.pem}, key: {external: true}}
 def test_misplaced_key_gets_a_warning(tmp_path: Path, text: str) -> None:
     (warning,) = check(loaded(tmp_path, f"{WEB}    {text}"))
     assert "0.yml:4" in warning
+
+
+def test_unquoted_header_values_stay_as_written_also_after_stack_config(tmp_path: Path) -> None:
+    text = """x-common: &common {Version: 1.10}
+services:
+  web:
+    image: nginx
+    x-routes: [{host: a.test, port: 80, headers: {<<: *common, Build: 010, Size: 1_000, Beta: True}}]
+"""
+    stack = loaded(tmp_path, text)
+    for each in (stack, loaded(tmp_path, compose_file(stack, escape=True))):
+        (route,) = routes_in(each)
+        assert sorted(route.headers) == ["Beta: True", "Build: 010", "Size: 1_000", "Version: 1.10"]

@@ -24,6 +24,8 @@ from pyswarm.cli.stack.flags import (
 )
 from pyswarm.cli.volume.notes import print_problems_of
 from pyswarm.cli.waiting import pass_waiting_client
+from pyswarm.client.compose.hidden_values import hiding
+from pyswarm.client.compose.load import Stack
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.checkout import is_in_ci
 from pyswarm.client.deployment.data_checks import data_reads
@@ -73,10 +75,13 @@ def _deploy(client: Client, stack: str, given: Mapping[str, FlagValue]) -> None:
     with client.remembering():
         prefetch_stack(client, stack, "deploy")
         options = with_cluster_settings(client, options, console)
-        desired = _checked_stack(client, stack, given, piped, options, console)
-        offer_consent(client, desired.services)
-        options = _with_defaults(options, desired, given["detach"])
-        prepared = prepare_deployment(client, desired, options, console)
+        stored = variables_for(client, stack, options, console, intent="deploy")
+        files = read_stack(given, stack, wanted=options.services, stored=stored, piped=piped)
+        with hiding(files.hidden):
+            desired = _checked_stack(client, stack, files, options, console)
+            offer_consent(client, desired.services)
+            options = _with_defaults(options, desired, given["detach"])
+            prepared = prepare_deployment(client, desired, options, console)
     deploy_stack(client, prepared, options, console)
     if not options.wait and any(map(named_volumes, desired.services)):
         with client.remembering():
@@ -84,11 +89,7 @@ def _deploy(client: Client, stack: str, given: Mapping[str, FlagValue]) -> None:
             print_problems_of(client, objects_of(client, "services", stack))
 
 
-def _checked_stack(
-    client: Client, stack: str, given: Mapping[str, FlagValue], piped: str, options: DeployOptions, console: Console
-) -> DesiredStack:
-    stored = variables_for(client, stack, options, console, intent="deploy")
-    files = read_stack(given, stack, wanted=options.services, stored=stored, piped=piped)
+def _checked_stack(client: Client, stack: str, files: Stack, options: DeployOptions, console: Console) -> DesiredStack:
     warn_of_mistaken_stack(client, files)
     next_reads = partial(data_reads, client, options)
     desired = across_restarts(

@@ -16,6 +16,7 @@ from pyswarm.cli.parsing.options import POSITIVE_DURATION, Choice, Switch
 from pyswarm.cli.parsing.short_names import full_name
 from pyswarm.cli.service.flags import quiet_progress_option
 from pyswarm.client.compose.discovery import NoProject
+from pyswarm.client.compose.hidden_values import hidden_in_warning, hiding
 from pyswarm.client.compose.load import Stack, load, project_name
 from pyswarm.client.compose.names import service_name
 from pyswarm.client.compose.repeats import once_each
@@ -127,8 +128,11 @@ def read_stack(
         env_files=given["env_files"],
         wanted={*wanted, *(service_name(name, key) for key in wanted)},
         stored=stored,
+        shows_values=bool(given.get("show_values")),
     )
-    for warning in once_each((*stack.warnings, *check(stack))):
+    with hiding(stack.hidden):
+        warnings = [hidden_in_warning(warning, stack.hidden) for warning in (*stack.warnings, *check(stack))]
+    for warning in once_each(warnings):
         print_text(warning, err=True)
     return stack
 

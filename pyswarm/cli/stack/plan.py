@@ -23,6 +23,7 @@ from pyswarm.cli.stack.flags import (
     warn_of_mistaken_stack,
 )
 from pyswarm.cli.volume.notes import print_plan
+from pyswarm.client.compose.hidden_values import hiding
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.data_checks import data_reads
 from pyswarm.client.deployment.desired import desired_stack, with_placeholder_ids
@@ -50,8 +51,8 @@ show_values_option = click.option(
 @deploy_options
 @show_values_option
 @click.pass_context
-def plan(ctx: click.Context, /, stack: str, show_values: bool, **given: FlagValue) -> None:
-    _plan(ctx, stack, show_values, given)
+def plan(ctx: click.Context, /, stack: str, **given: FlagValue) -> None:
+    _plan(ctx, stack, given)
 
 
 @command("plan", "Show what `pyswarm deploy` would change. The exit code is 2 if there are changes." + KEYS_HELP)
@@ -61,19 +62,19 @@ def plan(ctx: click.Context, /, stack: str, show_values: bool, **given: FlagValu
 @deploy_options
 @show_values_option
 @click.pass_context
-def plan_project(ctx: click.Context, /, stack: str, show_values: bool, **given: FlagValue) -> None:
-    _plan(ctx, stack, show_values, given)
+def plan_project(ctx: click.Context, /, stack: str, **given: FlagValue) -> None:
+    _plan(ctx, stack, given)
 
 
-def _plan(ctx: click.Context, stack: str, show_values: bool, given: Mapping[str, FlagValue]) -> None:
+def _plan(ctx: click.Context, stack: str, given: Mapping[str, FlagValue]) -> None:
     client: Client = ctx.obj
     with client.remembering():
-        has_changes = _print_plan(client, stack, show_values, given)
+        has_changes = _print_plan(client, stack, given)
     if has_changes:
         ctx.exit(CHANGES)
 
 
-def _print_plan(client: Client, stack: str, show_values: bool, given: Mapping[str, FlagValue]) -> bool:
+def _print_plan(client: Client, stack: str, given: Mapping[str, FlagValue]) -> bool:
     """Print the plan, and return whether it has changes."""
     options, console = options_of(given), Console()
     piped = read_piped(given)
@@ -86,9 +87,10 @@ def _print_plan(client: Client, stack: str, show_values: bool, given: Mapping[st
     stored = variables_for(client, stack, options, console, intent="dry-run")
     files = read_stack(given, stack, wanted=options.services, stored=stored, piped=piped)
     warn_of_mistaken_stack(client, files)
-    desired = desired_stack(client, files, stack, options, console, "dry-run", partial(data_reads, client, options))
-    desired = chosen_part(client, desired, options.services, console)
-    lines = plan_stack(client, desired, options, console, show_values)
+    with hiding(files.hidden):
+        desired = desired_stack(client, files, stack, options, console, "dry-run", partial(data_reads, client, options))
+        desired = chosen_part(client, desired, options.services, console)
+        lines = plan_stack(client, desired, options, console, given["show_values"])
     for line in lines or ["No changes."]:
         print_text(line)
     # Scripts compare standard output with `No changes.`

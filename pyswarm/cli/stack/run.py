@@ -19,6 +19,7 @@ from pyswarm.cli.parsing.options import COMMAND, ENV, ENV_FILE
 from pyswarm.cli.stack.flags import default_stack, files_options, read_stack, source_options
 from pyswarm.cli.task.one_off import OWN_ERROR, run_one_off
 from pyswarm.cli.waiting import pass_waiting_client
+from pyswarm.client.compose.hidden_values import hiding
 from pyswarm.client.compose.names import service_name
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.one_offs import spec_from_files
@@ -84,7 +85,8 @@ def _find_spec(client: Client, service: str, given: Mapping[str, FlagValue]) -> 
         raise NotFound(f"the stack {stack} has no deployed service {service}: to run it from the files, add --build")
     source = read_stack(given, stack, wanted=[service], stored=stored_variables(client, stack))
     for key in (key for key in source.services if service_name(stack, key) in names):
-        return spec_from_files(client, source, key, options, Console())
+        with hiding(source.hidden):
+            return spec_from_files(client, source, key, options, Console())
     raise NotFound(f"the files of {stack} have no service {service}; they have {', '.join(source.services)}")
 
 

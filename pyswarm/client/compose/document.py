@@ -63,6 +63,7 @@ class StackError(InvalidArgument):
 
     def __init__(self, place: Place | None, key: str, message: str) -> None:
         super().__init__(": ".join(filter(None, (place and str(place), key, message))))
+        self.place, self.key, self.reason = place, key, message
 
 
 class KeyWarning(str):

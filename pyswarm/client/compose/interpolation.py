@@ -12,7 +12,7 @@ The colon may be left out. An empty variable then counts as set. Any other dolla
 import re
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import Any
+from typing import Any, NamedTuple
 
 from pyswarm.client.compose.document import MAX_LENGTH, Items, Place, StackError, Table, resolved
 from pyswarm.client.compose.readings import Difference, Readings
@@ -46,6 +46,15 @@ _DEFAULTS = Difference(
 )
 
 
+class Use(NamedTuple):
+    """A variable that is set, at the key `path` of a compose file."""
+
+    place: Place
+    path: str
+    name: str
+    value: str
+
+
 class VariableError(Exception):
     """Text with variables that cannot be replaced."""
 
@@ -65,8 +74,7 @@ class Interpolation:
         self._docker = Substitution(variables, like_docker=True)
         self._compose = Substitution({PROJECT_NAME: project_name, **variables} if project_name else variables)
         self.missing: dict[str, Place] = {}
-        self.found: list[tuple[Place, str]] = []
-        """Each use of a variable that is set."""
+        self.found: list[Use] = []
 
     def apply(self, value: Any, place: Place, path: str = "") -> Any:
         """Return a copy of `value` with its variables replaced. Keys stay unchanged. Raises StackError."""
@@ -105,7 +113,7 @@ class Interpolation:
                     self._readings.warn(place, path, _NO_PROJECT_NAME if PROJECT_NAME in text else _DEFAULTS)
         for name in own.missing:
             self.missing.setdefault(name, place)
-        self.found += ((place, name) for name in own.found)
+        self.found += (Use(place, path, name, value) for name, value in own.found.items())
         return result
 
 
@@ -118,13 +126,13 @@ class Substitution:
         self._count = self._length = 0
         self.missing: list[str] = []
         """The variables in the last text that are not set and have no default."""
-        self.found: list[str] = []
+        self.found: dict[str, str] = {}
         """The variables in the last text that are set."""
 
     def apply(self, text: str) -> str:
         """Raises VariableError."""
         self.missing = []
-        self.found = []
+        self.found = {}
         return self._read(text, 0, 0, used=True, in_braces=False)[0]
 
     def _read(self, text: str, position: int, depth: int, used: bool, in_braces: bool) -> tuple[str, int]:
@@ -201,7 +209,7 @@ class Substitution:
         """Return the variable's value. Raises VariableError if the variables exceed a limit."""
         value = self._variables.get(name)
         if value is not None:
-            self.found.append(name)
+            self.found[name] = value
         self._count += 1
         self._length += len(value or "")
         if self._count > MAX_VARIABLES:

@@ -3,7 +3,7 @@
 import os
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from copy import deepcopy
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 from typing import Any
@@ -11,6 +11,8 @@ from typing import Any
 from core.words import shortened
 from pyswarm.client.compose.document import KeyWarning, Place, Table
 from pyswarm.client.compose.environment import Resolver
+from pyswarm.client.compose.hidden_values import hiding
+from pyswarm.client.compose.interpolation import Use
 from pyswarm.client.compose.names import service_name
 from pyswarm.client.compose.project import Project, Source, find_project
 from pyswarm.client.compose.reader import SECTIONS, Reader, shown
@@ -50,6 +52,10 @@ class Stack:
     inputs: api.ReleaseInputs
     deployed_as: str = ""
     """The stack's name in the cluster, if it is known."""
+    stored: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """The stack's stored variables."""
+    hidden: Sequence[Use] = field(default=(), repr=False)
+    """The values that no error may show. See `hiding`."""
 
     @cached_property
     def sidecars(self) -> Mapping[str, Attached]:
@@ -73,19 +79,23 @@ def load(
     env_files: Sequence[str] = (),
     wanted: Collection[str] = (),
     stored: Mapping[str, str] | None = None,
+    shows_values: bool = False,
 ) -> Stack:
     """Read and merge the compose files `paths`. The path `-` stands for the text `standard_input`.
 
     `name` is the stack's name, if known. See `find_project` for `directory`, `env_files`, `stored` and empty `paths`.
-    Services whose names in the cluster are in `wanted` activate their profiles. Raises StackError and InvalidArgument.
+    Services whose names in the cluster are in `wanted` activate their profiles. Raises StackError and InvalidArgument,
+    which have stored values only with `shows_values`.
     """
     warnings: list[str] = []
     project = find_project(paths, environment, directory, env_files, warnings, stored)
     reader = Reader(standard_input, interpolate, name, warnings, project.stored)
-    content = reader.read(project)
-    defined = content.get("services", {})
     chosen = _profiles(profiles, environment, project.variables)
     inputs = _inputs_of(project, chosen)
+    hidden = () if project.stored is None or shows_values else project.stored.uses
+    with hiding(hidden):
+        content = reader.read(project)
+    defined = content.get("services", {})
     chosen.update(*(item.get("profiles") or () for key, item in defined.items() if service_name(name, key) in wanted))
     stack = Stack(
         folder=project.folder,
@@ -98,25 +108,33 @@ def load(
         warnings=[],
         inputs=inputs,
         deployed_as=name,
+        stored=stored or {},
+        hidden=hidden,
         **{section: dict(content.get(section, {})) for section in SECTIONS},
     )
-    if project.stored is not None:
-        definitions = [*stack.secrets.values(), *stack.configs.values()]
-        warnings += project.stored.check_stack(stack.services.values(), definitions)
     resolver = Resolver(
         reader.sources, list(map(shown, project.paths)), environment, escape=not interpolate, stored=project.stored
     )
+    with hiding(hidden):
+        _settle(stack, resolver, defined, warnings)
+    warnings += _unset_variables(reader.missing, is_stored=bool(stored))
+    stack.warnings = list(dict.fromkeys(warnings))
+    return stack
+
+
+def _settle(stack: Stack, resolver: Resolver, defined: Table, warnings: list[str]) -> None:
+    """Complete and order the services of the merged files. `defined` also has those of other profiles."""
+    if resolver.stored is not None:
+        definitions = [*stack.secrets.values(), *stack.configs.values()]
+        warnings += resolver.stored.check_stack(stack.services.values(), definitions)
     for key, service in stack.services.items():
         resolver.resolve(Section(service, f"services.{key}"))
-        _complete(Section(service, f"services.{key}"), stack, project.stored)
-    like_docker = [file for file, source in reader.sources.items() if source.readings.like_docker]
+        _complete(Section(service, f"services.{key}"), stack, resolver.stored)
+    like_docker = [file for file, source in stack.sources.items() if source.readings.like_docker]
     warnings += settle_dependencies(stack.services, defined, like_docker)
     add_linked_services(stack.services, like_docker)
     stack.services = in_start_order(stack.services)
     warnings += _remove_unused_without_data(stack)
-    warnings += _unset_variables(reader.missing, is_stored=bool(stored))
-    stack.warnings = list(dict.fromkeys(warnings))
-    return stack
 
 
 def project_name(paths: Sequence[str], environment: Mapping[str, str], directory: str, env_files: Sequence[str]) -> str:

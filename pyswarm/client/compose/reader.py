@@ -206,7 +206,7 @@ class Reader:
             source, documents = self._base_file(files[0], source)
             services, paths = self._bases(documents, given["service"], source), documents[-1].cleared
         if given["service"] not in services:
-            raise StackError(place, f"services.{given['service']}", "there is no such service")
+            raise StackError(given.place_of("service"), f"services.{given['service']}", "there is no such service")
         base = self._with_base(services, given["service"], source, paths, chain)
         return merged(cleared(base, own), service.without("extends"))  # type: ignore[no-any-return]
 

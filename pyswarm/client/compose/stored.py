@@ -12,7 +12,7 @@ from pathlib import Path
 
 from core.errors import InvalidArgument
 from pyswarm.client.compose.document import KeyWarning, Place, Table
-from pyswarm.client.compose.interpolation import PROJECT_NAME
+from pyswarm.client.compose.interpolation import PROJECT_NAME, Use
 from pyswarm.client.compose.relative_paths import PROJECT_PATH
 
 NOT_INTERPOLATED = ("HOME", PROJECT_NAME)
@@ -32,29 +32,32 @@ class StoredVariables:
     """Those whose `.env` is replaced."""
     trusted: Collection[str]
     """The names of the variables from the shell and `--env-file`. Any other may be made of stored values."""
-    _uses: dict[Place, list[str]] = field(default_factory=dict)
+    uses: list[Use] = field(default_factory=list, repr=False)
+    """Those of the variables that are not trusted, in the files that have been read."""
+    _names: dict[Place, list[str]] = field(default_factory=dict)
 
     def replaces(self, path: str) -> bool:
         """Return whether the path means the project's `.env`."""
         folder, name = os.path.split(path)
         return name == ".env" and "\0" not in folder and Path(os.path.realpath(folder)) in self.folders
 
-    def note_uses(self, uses: Iterable[tuple[Place, str]]) -> None:
+    def note_uses(self, uses: Iterable[Use]) -> None:
         """Record the places in compose files that have a variable."""
-        for place, name in uses:
-            if name not in self.trusted and name != PROJECT_NAME:
-                self._uses.setdefault(place, []).append(name)
+        for use in uses:
+            if use.name not in self.trusted and use.name != PROJECT_NAME:
+                self.uses.append(use)
+                self._names.setdefault(use.place, []).append(use.name)
 
     def values_in(self, name: str, value: str, place: Place) -> list[str]:
         """Return the stored values that may be parts of a service's variable."""
         if self.values.get(name) == value:
             return [value]
-        return [self.values[used] for used in self._uses.get(place, ()) if used in self.values]
+        return [self.values[used] for used in self._names.get(place, ()) if used in self.values]
 
     def check_path(self, path: str, place: Place) -> None:
         """Raise InvalidArgument if the path is outside the project, and its line has a stored variable."""
-        if place in self._uses:
-            require_inside(self.root, path, self._uses[place][-1], f"{place}: ")
+        if place in self._names:
+            require_inside(self.root, path, self._names[place][-1], f"{place}: ")
 
     def check_stack(self, services: Collection[Table], definitions: Iterable[Table]) -> Iterator[str]:
         """Check all paths of services, secrets and configs. Yield a warning for each that needs `.env` as a file."""

@@ -6366,11 +6366,32 @@ Global___ReleaseOptions: _TypeAlias = ReleaseOptions  # noqa: Y015
 class ReleaseInputs(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class VariableDigestsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     FILES_FIELD_NUMBER: _builtins.int
     PROFILES_FIELD_NUMBER: _builtins.int
     ENV_FILES_FIELD_NUMBER: _builtins.int
     HAS_STORED_VARIABLES_FIELD_NUMBER: _builtins.int
     HAS_NAMED_FILES_FIELD_NUMBER: _builtins.int
+    VARIABLE_DIGESTS_FIELD_NUMBER: _builtins.int
     has_stored_variables: _builtins.bool
     has_named_files: _builtins.bool
     @_builtins.property
@@ -6379,6 +6400,8 @@ class ReleaseInputs(_message.Message):
     def profiles(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def env_files(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def variable_digests(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     def __init__(
         self,
         *,
@@ -6387,10 +6410,11 @@ class ReleaseInputs(_message.Message):
         env_files: _abc.Iterable[_builtins.str] | None = ...,
         has_stored_variables: _builtins.bool = ...,
         has_named_files: _builtins.bool = ...,
+        variable_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["env_files", b"env_files", "files", b"files", "has_named_files", b"has_named_files", "has_stored_variables", b"has_stored_variables", "profiles", b"profiles"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["env_files", b"env_files", "files", b"files", "has_named_files", b"has_named_files", "has_stored_variables", b"has_stored_variables", "profiles", b"profiles", "variable_digests", b"variable_digests"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

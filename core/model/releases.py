@@ -31,6 +31,8 @@ class ReleaseInputs:
     has_stored_variables: bool = False
     has_named_files: bool = False
     """Whether flags, the shell or the stored variables chose files, and not only the folder's contents."""
+    variable_digests: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """Those of the stored variables, by their names. Empty if only some services were deployed."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,6 +1,7 @@
 """Decides which objects belong to a stack. Anyone can set a label, so the name must agree with it."""
 
 from collections.abc import Iterable, Mapping
+from hashlib import sha256
 
 from core.errors import InvalidArgument
 from core.limits import MAX_DATA, MAX_SERVICE_NAME
@@ -14,6 +15,7 @@ VARIABLE_NAME = r"[\w.\[\]-]+"
 """The pattern of a name in `.env`, and of a stored variable."""
 _MAX_SIZE = MAX_DATA["secret"]
 _MAX_VARIABLES = 2_000
+_DIGEST_LENGTH = 8
 
 
 def check_size(variables: Mapping[str, str]) -> None:
@@ -24,6 +26,11 @@ def check_size(variables: Mapping[str, str]) -> None:
             f"a stack can have {_MAX_VARIABLES} variables with {format_size(_MAX_SIZE)} in total: store large values "
             "with `pyswarm secret create`"
         )
+
+
+def digests_of(variables: Mapping[str, str]) -> dict[str, str]:
+    """Return a short digest of each value. It helps to guess a weak password, so the API never shows it."""
+    return {name: sha256(value.encode()).hexdigest()[:_DIGEST_LENGTH] for name, value in variables.items()}
 
 
 def has_prefix(stack: str, name: str) -> bool:

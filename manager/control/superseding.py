@@ -17,6 +17,7 @@ from manager.queries.releases import (
     newest_release,
     services_of,
 )
+from manager.queries.variables import deployed_releases
 from manager.state.store import Transaction, View
 from manager.state.store.level import level_of
 
@@ -61,6 +62,18 @@ def note_unchanged(tx: Transaction, request: ReleaseRequest, may_stop_first: tup
         options = replace(options, inputs=request.options.inputs or options.inputs)
     if options != release.options:
         tx.change(release, options=options, ended_at=_end_of(release))
+    _note_variables(tx, request)
+
+
+def _note_variables(tx: Transaction, request: ReleaseRequest) -> None:
+    """Store that the request's variables lead to the deployed specs, also after a revert or beside other services."""
+    given = request.options.inputs
+    release = next(deployed_releases(tx, request.stack), None)
+    if given is None or not given.variable_digests or release is None:
+        return
+    inputs = replace(release.options.inputs or given, variable_digests=given.variable_digests)
+    if inputs != release.options.inputs:
+        tx.change(release, options=replace(release.options, inputs=inputs), ended_at=_end_of(release))
 
 
 def note_removal(tx: Transaction, service: Service) -> None:

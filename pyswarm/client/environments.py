@@ -3,20 +3,32 @@
 from collections.abc import Mapping, Sequence
 
 from core.levels import LEVEL_0_6
+from core.words import shortened
 from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.errors import FORBIDDEN, NOT_FOUND, ApiError
 from pyswarm.client.reads import Read
 from pyswarm.common import api
 
 
-def stored_variables(client: Client, stack: str, intent: str = "") -> dict[str, str]:
+def stored_variables(client: Client, stack: str) -> dict[str, str]:
+    return environment_of(client, stack)["Variables"]
+
+
+def environment_of(client: Client, stack: str, intent: str = "") -> api.Environment:
     """Return the variables; none for an older daemon. `intent` names a refusal in the audit trail, such as `deploy`."""
     try:
-        return client.ask(variables_read(stack, intent))["Variables"]
+        return client.ask(variables_read(stack, intent))
     except ApiError as error:
         if error.status == NOT_FOUND or (error.status == FORBIDDEN and client.feature_level() < LEVEL_0_6):
-            return {}
+            return api.Environment(Variables={})
         raise
+
+
+def undeployed_text(environment: api.Environment) -> str:
+    """Return a phrase with the names of the variables that differ from the deployed ones; empty if none does."""
+    stored = environment["Variables"]
+    names = [name if name in stored else f"{name} (removed)" for name in environment.get("Undeployed", ())]
+    return f"stored variables that are not deployed yet: {shortened(', '.join(names), 500)}" if names else ""
 
 
 def variables_read(stack: str, intent: str) -> Read[api.Environment]:

@@ -21,7 +21,7 @@ from pyswarm.client.compose.interpolation import PROJECT_NAME
 from pyswarm.client.compose.project import read_file, with_dot_env
 from pyswarm.client.compose.reader import shown
 from pyswarm.client.connection import Client
-from pyswarm.client.environments import change_variables, stored_variables
+from pyswarm.client.environments import change_variables, environment_of, stored_variables, undeployed_text
 from pyswarm.client.inputs.files import MAX_PROJECT_FILE, read_all
 
 env = Group(
@@ -92,15 +92,17 @@ def unset(client: Client, names: Sequence[str], stack: str, removes_all: bool) -
         print_text(f"Deployments of {stack} now read the project's .env again.")
 
 
-@command("ls", "List the names of the stack's variables.")
+@command("ls", "List the names of the stack's variables, and say which are not deployed yet.")
 @stack_option
 @click.pass_obj
 def list_names(client: Client, stack: str) -> None:
-    stored = stored_variables(client, stack)
-    for name in stored:
+    environment = environment_of(client, stack)
+    for name in environment["Variables"]:
         print_text(name)
-    if not stored:
+    if not environment["Variables"]:
         print_text(_has_none(stack), err=True)
+    if text := undeployed_text(environment):
+        print_text(f"note: {text}. `pyswarm plan` shows what a deployment changes", err=True)
 
 
 @command("export", "Print the stack's variables with their values, in the format of .env.")

@@ -50,6 +50,8 @@ class DeployOptions(NamedTuple):
     """Whether it also chooses the order and announces the outages: from feature level 9."""
     stores_inputs: bool = False
     """Whether the cluster stores variables, and the files of each release. `with_cluster_settings` sets it."""
+    stores_digests: bool = False
+    """Whether a release records which stored variables it has got. `with_cluster_settings` sets it."""
     compresses: bool = False
     """Whether all managers accept a compressed release. `with_cluster_settings` sets it."""
     has_default_name: bool = False

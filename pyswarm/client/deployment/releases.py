@@ -9,6 +9,7 @@ from pathlib import Path
 
 from core.levels import LEVEL_0_4, LEVEL_0_5, LEVEL_0_6, LEVEL_0_7
 from core.settings.releases import NO_LIMIT, SAFE, SWARM
+from core.settings.stacks import digests_of
 from pyswarm.client.connection import COMPRESSED, ApiPath, Client, path_to
 from pyswarm.client.deployment.checkout import commit_in, commit_time_in, origin_of
 from pyswarm.client.deployment.desired import DesiredStack
@@ -17,7 +18,7 @@ from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.safe_defaults import without_order
 from pyswarm.client.deployment.stack_images import Headers
-from pyswarm.client.environments import stored_variables
+from pyswarm.client.environments import environment_of, undeployed_text
 from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.client.failover import Effect
 from pyswarm.client.reads import Read
@@ -53,6 +54,7 @@ def with_cluster_settings(client: Client, options: DeployOptions, reporter: Repo
         has_releases=level >= LEVEL_0_4,
         stores_origin=level >= LEVEL_0_5,
         stores_inputs=level >= LEVEL_0_6,
+        stores_digests=level >= LEVEL_0_7,
         has_restarts=level >= LEVEL_0_5,
         has_watch=level >= LEVEL_0_5,
         compresses=level >= LEVEL_0_7,
@@ -75,10 +77,13 @@ def with_cluster_settings(client: Client, options: DeployOptions, reporter: Repo
 def variables_for(
     client: Client, stack: str, options: DeployOptions, reporter: Reporter, intent: str
 ) -> dict[str, str]:
-    """Return the stored variables with which the stack is deployed."""
+    """Return the stored variables with which the stack is deployed, and name those that have changed."""
     if not options.stores_inputs:
         return {}
-    return across_restarts(lambda: stored_variables(client, stack, intent), NOTHING_CHANGED, reporter.warn)
+    environment = across_restarts(lambda: environment_of(client, stack, intent), NOTHING_CHANGED, reporter.warn)
+    if text := undeployed_text(environment):
+        reporter.warn(f"note: {text}")
+    return environment["Variables"]
 
 
 def require_releases(options: DeployOptions, what: str) -> None:
@@ -154,7 +159,8 @@ def _release_of(desired: DesiredStack, headers: Mapping[str, Headers], options: 
     if options.has_plans:
         request["MayStopFirst"] = without_order(desired.source, desired.name)
     if options.stores_inputs:
-        request["Inputs"] = desired.source.inputs
+        digests = digests_of(desired.source.stored) if options.stores_digests and not options.services else {}
+        request["Inputs"] = {**desired.source.inputs, **omit_zero(VariableDigests=digests)}
     return request
 
 

@@ -306,6 +306,7 @@ FirstFailure = TypedDict("FirstFailure", {"Number": int, "RestoreCommands": list
 
 class Environment(TypedDict):
     Variables: dict[str, str]
+    Undeployed: NotRequired[list[str]]
 
 
 class ReleaseInputs(TypedDict):

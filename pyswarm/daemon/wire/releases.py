@@ -84,6 +84,7 @@ def _read_inputs(fields: Fields | None) -> ReleaseInputs | None:
         env_files=fields.texts("EnvFiles"),
         has_stored_variables=fields.flag("StoredVariables"),
         has_named_files=fields.flag("NamedFiles"),
+        variable_digests=fields.labels("VariableDigests"),
     )
 
 

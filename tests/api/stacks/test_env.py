@@ -2,12 +2,13 @@
 
 import asyncio
 import json
+import re
 from io import BytesIO
 from pathlib import Path
 
 import pytest
 
-from core.model import Environment, NodeDescription, Task
+from core.model import Environment, NodeDescription, Release, Task
 from core.settings.task_template import expand
 from manager.state.backup import read_copy, write_copy
 
@@ -185,3 +186,46 @@ async def test_other_inputs_with_the_same_result_warn_only_until_the_whole_stack
     errors = [(await pyswarm(*deploy, *names)).stderr for names in (["db"], [], [])]
     assert ["other variables" in text for text in errors] == [True, True, False]
     assert "using the stack's stored variables, not .env" in errors[-1]
+
+
+async def test_commands_name_the_variables_that_differ_from_the_deployed_ones(pyswarm, cluster) -> None:
+    async def undeployed(*command: str) -> str:
+        result = await pyswarm.run(*command or ("env", "ls"))
+        assert "s3cret" not in result.stdout + result.stderr
+        return "".join(re.findall(r"not deployed yet: ([^.\n]+)", result.stderr))
+
+    deploy = ("deploy", "--resolve-image=never", "--release-policy=safe")
+    await pyswarm("update", "--release-history=5")
+    await pyswarm(*deploy)
+    await pyswarm("env", "set", "KEY=s3cret", "TOKEN=s3cret", "OLD=s3cret")
+    assert [await undeployed(), await undeployed(*deploy), await undeployed()] == ["KEY, OLD, TOKEN"] * 2 + [""]
+    await pyswarm("env", "set", "KEY=s3cret 2", "TOKEN=s3cret 2")
+    await pyswarm("env", "set", "TOKEN=s3cret")
+    await pyswarm("env", "unset", "OLD")
+    assert await undeployed("plan", *FLAGS) == "KEY, OLD (removed)"
+    for command in (("restart", "db"), (*deploy, "web")):
+        await pyswarm(*command)
+        assert await undeployed() == "KEY, OLD (removed)"
+    await pyswarm(*deploy)
+    assert await undeployed() == ""
+    await pyswarm("rollback")
+    assert await undeployed() == "KEY, OLD (removed)"
+    assert (await pyswarm("env", "ls")).lines == ["KEY", "TOKEN"]
+
+
+async def test_deployment_without_changes_ends_the_note_beside_a_service_that_has_left_the_files(pyswarm) -> None:
+    await pyswarm("env", "import", "prod.env")
+    deploy = ("deploy", "--resolve-image=never", "--release-policy=safe")
+    await pyswarm(*deploy, "--profile=jobs")
+    await pyswarm("env", "set", "UNUSED=1")
+    assert "not deployed yet: UNUSED" in (await pyswarm(*deploy)).stderr
+    assert not (await pyswarm("env", "ls")).stderr
+
+
+async def test_api_shows_no_digest_of_a_value(pyswarm, cluster, session) -> None:
+    await pyswarm("env", "import", "prod.env")
+    await pyswarm("deploy", *FLAGS)
+    (release,) = cluster.store.all(Release)
+    async with session.get("http://host/pyswarm/stacks/shop/releases/1?specs=1") as response:
+        assert response.status == 200
+        assert release.options.inputs.variable_digests["TOKEN"] not in await response.text()

@@ -3,6 +3,7 @@
 from aiohttp import web
 
 from manager.control.environments import variables_of
+from manager.queries.variables import undeployed_variables
 from pyswarm.common import api
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.http.audit import note
@@ -12,10 +13,14 @@ from pyswarm.daemon.wire.fields import Fields
 
 
 async def inspect(request: web.Request) -> web.Response:
-    """Return the stack's stored `Variables` with their values."""
+    """Return the stack's stored `Variables` with their values, and the names of the `Undeployed` ones."""
     view, _ = await control(request).read_state()
-    variables = variables_of(view, request.match_info["stack"])
-    return json_response(api.Environment(Variables=dict(sorted(variables.items()))))
+    stack = request.match_info["stack"]
+    variables = variables_of(view, stack)
+    shown = api.Environment(Variables=dict(sorted(variables.items())))
+    if undeployed := undeployed_variables(view, stack, variables):
+        shown["Undeployed"] = undeployed
+    return json_response(shown)
 
 
 async def change(request: web.Request) -> web.Response:

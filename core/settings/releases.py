@@ -74,6 +74,8 @@ class Spared(StrEnum):
     """The earlier version has failed on such a volume, so the service has got the newer one again."""
     NEEDED = "needed"
     """The release has added the service, and one that is spared for its data depends on it."""
+    GROUP = "group"
+    """Its revert would restart its main service or a sidecar, which is converting its data."""
 
 
 FOR_DATA = (Spared.DATA, Spared.RETURNED)

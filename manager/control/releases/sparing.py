@@ -11,6 +11,7 @@ from core.docker.images import is_cluster_image
 from core.model import ReadyState, Release, ReleaseCause, ReleasedService, Service, Task, TaskState
 from core.settings.releases import FOR_DATA, Action, Cause, Revert, Spared
 from manager.control.releases.progress import needs_revert
+from manager.control.releases.update_plan.changes import main_name
 from manager.queries.bindings import exclusive_volumes
 from manager.queries.clients import is_switching
 from manager.queries.data import written_data
@@ -29,7 +30,7 @@ def with_spared(view: View, release: Release) -> Release:
         if needs_revert(release, member, service):
             spared = _why_spared(view, release, member, service)
             members[member.name] = replace(member, spared=spared, volumes=_exposed_volumes(view, release, service))
-    return _with_needed(_with_members(release, members))
+    return _with_needed(_with_converting_groups(view, _with_members(release, members), members))
 
 
 def with_returned(view: View, release: Release, failure: ReleaseCause) -> Release | None:
@@ -46,7 +47,7 @@ def stays_broken(release: Release, member: ReleasedService) -> bool:
     """Return whether the revert has left a version that has made the release fail."""
     if member.spared == Spared.RETURNED:
         return _is_suspect(release, member.name)
-    if member.spared in (Spared.PAUSED, Spared.DATA):
+    if member.spared in (Spared.PAUSED, Spared.DATA, Spared.GROUP):
         return _is_cause(release, member.name)
     return member.spared == Spared.FIRST_RELEASE
 
@@ -125,6 +126,20 @@ def _is_cause(release: Release, name: str) -> bool:
 def _is_suspect(release: Release, name: str) -> bool:
     """Return whether the service may have made the release fail. The routes' errors can come from any service."""
     return _is_cause(release, name) or (release.cause is not None and release.cause.code == Cause.ERRORS)
+
+
+def _with_converting_groups(view: View, release: Release, reverted: Mapping[str, ReleasedService]) -> Release:
+    """Also spare the services in the group of a task that is converting its data. A group restarts as a whole."""
+    services = services_of(view, release.stack)
+    converting = {
+        main_name(services[name].spec)
+        for name, member in reverted.items()
+        if member.spared == Spared.DATA and release.watch is not None
+        if any(map(_is_converting, _started_with_new_image(view, release, services[name])))
+    }
+    others = (member for name, member in reverted.items() if not member.spared and name in services)
+    needed = [member for member in others if main_name(services[member.name].spec) in converting]
+    return _with_members(release, {member.name: replace(member, spared=Spared.GROUP) for member in needed})
 
 
 def _with_needed(release: Release) -> Release:

@@ -17,6 +17,7 @@ _SPARED: dict[str, str] = {
     Spared.DATA: "its new image may have converted its data",
     Spared.RETURNED: "its earlier version has failed on its data, so it has the new one again",
     Spared.NEEDED: "a service that keeps its new version depends on it",
+    Spared.GROUP: "its revert would restart a task that is converting its data",
 }
 
 

@@ -8,6 +8,7 @@ from core.clock import SECOND
 from core.docker.images import cluster_reference
 from core.model import Mount, NodeVolumes, Readiness, ReadyState, ServiceSpec, Task, TaskState
 from core.settings.releases import Cause, Revert, Spared, State
+from core.settings.sidecars import SIDECAR_OF
 from core.settings.volumes import HOMES
 from pyswarm.client.texts.releases import ending
 from pyswarm.daemon.wire.releases import show_release
@@ -22,8 +23,9 @@ BAD = server("stats", "fails:2", needs="wiki")
 class Wiki(Shop):
     """The program `wiki` converts its data to its own version when it starts, and refuses newer data."""
 
-    def __init__(self, is_built: bool = True, changes_leader: bool = False) -> None:
+    def __init__(self, is_built: bool = True, changes_leader: bool = False, name: str = "wiki") -> None:
         super().__init__(changes_leader=changes_leader)
+        self._name = name
         self.data_version = 1
         self.converts = True
         self.start_report: dict[str, object] = {"has_written": True, "is_converting": True}
@@ -33,7 +35,7 @@ class Wiki(Shop):
         for node in list(self.store.nodes()):
             description = replace(node.description, volume_features=(HOMES,))
             self.put_node(replace(node, description=description, volumes=NodeVolumes()))
-        assert self.deploy(self.spec(1), GOOD).state == State.SUCCEEDED
+        assert self.deploy(self.spec(1), server("stats", "stats:1", needs=name)).state == State.SUCCEEDED
 
     def _build(self, number: int) -> str:
         image = image_spec("shop/wiki", str(number))
@@ -41,19 +43,19 @@ class Wiki(Shop):
         return cluster_reference(image.name, image.digest)
 
     def spec(self, version: int, needs: str = "") -> ServiceSpec:
-        spec = server("wiki", self._images[version], needs=needs, update=None)
+        spec = server(self._name, self._images[version], needs=needs, update=None)
         container = replace(spec.task.container, mounts=(Mount(source="data", target="/data"),))
         return replace(spec, task=replace(spec.task, container=container))
 
     def versions_started(self) -> list[int]:
-        return [self._images.index(image) for name, image in self.started if name == "wiki"]
+        return [self._images.index(image) for name, image in self.started if name == self._name]
 
     def version_serving(self) -> int:
-        (task_id,) = self.serving("wiki")
+        (task_id,) = self.serving(self._name)
         return self._images.index(self.task(task_id).spec.container.image)
 
     def _run_task(self, task: Task) -> None:
-        if task.service_name != "wiki" or task.desired_state is not TaskState.RUNNING:
+        if task.service_name != self._name or task.desired_state is not TaskState.RUNNING:
             super()._run_task(task)
             return
         version = self._images.index(task.spec.container.image)
@@ -66,7 +68,7 @@ class Wiki(Shop):
             self.report_status(task.node_id, task.id, status)
 
     def _start(self, task: Task, version: int) -> None:
-        self.started.append(("wiki", task.spec.container.image))
+        self.started.append((self._name, task.spec.container.image))
         self.report(task.id, TaskState.STARTING)
         if self.converts and version > self.data_version:
             self.data_version = version
@@ -96,6 +98,23 @@ def test_conversion_goes_on_after_its_release_has_failed(is_built: bool):
     release = time_out(wiki)
     assert (release.state, spared(release)) == (State.FAILED, {"wiki": Spared.DATA})
     assert (wiki.versions_started(), wiki.version_serving()) == ([1, 2], 2)
+
+
+@pytest.mark.parametrize("is_added", [False, True])
+def test_revert_of_a_sidecar_does_not_interrupt_a_conversion(is_added: bool):
+    def sidecar(version: int) -> ServiceSpec:
+        return server("log", f"log:{version}", update=None, labels={SIDECAR_OF: "wiki"})
+
+    wiki = Wiki(name="shop_wiki")
+    if not is_added:
+        assert wiki.deploy(wiki.spec(1), sidecar(1)).state == State.SUCCEEDED
+    wiki.is_slow = True
+    release = wiki.deploy(wiki.spec(2), sidecar(2), timeout=70 * SECOND)
+    wiki.is_slow = False
+    wiki.run(8)
+    assert (wiki.versions_started().count(2), wiki.version_serving()) == (1, 2)
+    assert spared(release) == {"shop_wiki": Spared.DATA, "log": Spared.GROUP}
+    assert "Not undone: log (its revert would restart a task that is converting its data)" in output(release)
 
 
 def test_hanging_version_that_has_not_written_is_reverted():

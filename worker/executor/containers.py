@@ -62,7 +62,7 @@ class Container:
     """Done once a health check has succeeded, or once a container without a health check runs."""
     unhealthy: "asyncio.Future[None]" = field(default_factory=_future)
     """Done once enough health checks have failed. The container is then stopped, even if it becomes healthy again,
-    unless its service has a quorum."""
+    unless its service has a quorum, or it is converting its data."""
     is_healthy: bool = False
     """The latest result."""
     health_recorded: asyncio.Event = field(default_factory=asyncio.Event)
@@ -79,6 +79,10 @@ class Container:
         """Set the exit code, unless it is already set."""
         if not self.ended.done():
             self.ended.set_result(code)
+
+    def forget_failed_checks(self) -> None:
+        """Let only later checks make the container unhealthy."""
+        self.unhealthy = _future()
 
     def record_health(self, is_healthy: bool) -> None:
         """Keep the result, and complete the future `healthy` or `unhealthy`, unless it is done."""

@@ -47,7 +47,7 @@ from worker.executor.readiness import ReadinessCheck
 from worker.executor.sharing import as_sidecar, has_volumes, with_hostname, with_shareable_ipc
 from worker.executor.signals import repeating_discarded_stop
 from worker.executor.sockets import SocketMounts, has_binds
-from worker.executor.start_writes import reporting_writes
+from worker.executor.start_writes import IsConverting, finish_conversion, reporting_writes
 from worker.executor.templates import Templates
 from worker.executor.unnamed_volumes import UnnamedVolumes
 from worker.executor.user_ids import user_id_of
@@ -161,9 +161,11 @@ class ContainerController:
             await self._wait_for_routes(container)
         unnamed = await self._shared.unnamed.folders_of(self._task, container) if self._shared.unnamed else {}
         status, volumes = self._observed.container, self._shared.backend.volumes
-        async with reporting_writes(self._task, status, volumes, self.on_write, list(unnamed.values())):
+        async with reporting_writes(
+            self._task, status, volumes, self.on_write, list(unnamed.values())
+        ) as is_converting:
             with self._volumes_watched(container):
-                await self._until_serving(container)
+                await self._until_serving(container, is_converting)
         await self._find_hidden_files()
         await self._check(container)
 
@@ -189,10 +191,13 @@ class ContainerController:
         self._must_recreate = False
         await self.prepare()
 
-    async def _until_serving(self, container: Container) -> None:
+    async def _until_serving(self, container: Container, is_converting: IsConverting) -> None:
         if self._options.post_start:
             await self._post_start(container)
+        are_hooks_cut_off = bool(self._options.post_start) and container.unhealthy.done()
         await self._while_healthy(container, container.healthy, container.ended)
+        if not are_hooks_cut_off:
+            await finish_conversion(container, is_converting)
         if (check := self._readiness_check()) is not None:
             await self._wait_until_ready(container, check)
 
@@ -219,13 +224,14 @@ class ContainerController:
             set_oom_scores(self._task, status.container)
         if is_router(self._task) and (router := self._observed.container) is not None:
             await self._check(container, await supervise(self._proxy(), self._task.id, router, container.ended))
-        watching = asyncio.create_task(keep_running("the watch of a task's ports", self._watch_ports))
+        check = self._readiness_check()
+        watching = asyncio.create_task(keep_running("the watch of a task's ports", partial(self._watch_ports, check)))
         try:
             with await self._sockets_checked(container), self._volumes_watched(container):
                 await self._while_healthy(container, container.ended)
         finally:
             watching.cancel()
-        await self._check(container)
+        await self._check(container, check.suspected_cause() if check else "")
 
     async def until_idle(self) -> None:
         container = await self._find()
@@ -340,14 +346,14 @@ class ContainerController:
         await self._check(container, cause)
         raise TaskError(self._observed.reason or f"{cause}, with exit code 0")
 
-    async def _watch_ports(self) -> None:
+    async def _watch_ports(self, check: ReadinessCheck | None) -> None:
         """Report what a running task's ports show, for the next tasks of its service and for the next plan."""
 
         def report(found: Readiness) -> None:
             self._observed = dataclasses.replace(self._observed, readiness=found)
             self.on_readiness(found)
 
-        check, known = self._readiness_check(), self._observed.readiness
+        known = self._observed.readiness
         if check is not None and known is not None:
             age = (time.time_ns() - self._task.status.started_at) / SECOND if self._task.status.started_at else 0.0
             await check.watch(known, age, report)

@@ -10,6 +10,7 @@ decides something, and at most once for each version: `Readiness.protocols` pass
 """
 
 import asyncio
+import math
 import re
 import socket
 import ssl
@@ -39,6 +40,8 @@ _FIRST_REPORT, _LONGEST_REPORT_PAUSE = 1.0, 15.0
 _RESPONSE_TIMEOUT, _PEER_TIMEOUT = 60.0, 5.0
 _PROBE_TIMEOUT = 2.0
 """Seconds after which a port counts as one without HTTP."""
+_CRASH_TIME = 10.0
+"""A task that ends within this time (s) after a request may have crashed on it."""
 _OTHER_PORT_TIME = 10.0
 """If no port is named, a task that listens only on other ports than the running one is ready after this time (s)."""
 _LOST = (HTTPStatus.BAD_REQUEST, HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
@@ -73,11 +76,23 @@ class ReadinessCheck:
         self._asked: set[int] = set()
         self.latest = Readiness(port=min(self._routes or self._awaited or self._awaited_udp, default=0))
         self._other_port_since: float | None = None
+        self._own_request = (0, -math.inf)
+        """The port and the time of the last request to this task for a lasting connection."""
 
     @property
     def holds_task(self) -> bool:
         """Whether the task must wait."""
         return self._awaits_tcp or bool(self._awaited_udp)
+
+    def suspected_cause(self) -> str:
+        """Return why the running task may have ended just now; empty unless it has just got a request."""
+        port, sent_at = self._own_request
+        if time.monotonic() > sent_at + _CRASH_TIME:
+            return ""
+        return (
+            f"it ended right after its node had sent `HEAD /` to port {port}. To prevent that request, write an "
+            "`order` in `deploy.update_config`, and add a health check"
+        )
 
     async def until_ready(self, report: Callable[[Readiness], None]) -> None:
         """Return when the task is ready. Meanwhile, call `report` when the reason has changed."""
@@ -157,6 +172,7 @@ class ReadinessCheck:
                 self._protocols[port] = Speaks.OTHER
                 # The port counts during the request. If the task crashes on it, the next one sends none.
                 self._update(replace(self.latest, lasting_ports=self._without_http(ports)), report)
+                self._own_request = (port, time.monotonic())
                 await self._ask(self._own_address(port), port, _PEER_TIMEOUT)
             self._update(replace(self.latest, lasting_ports=self._without_http(ports)), report)
             await asyncio.sleep(LASTING)

@@ -71,9 +71,11 @@ async def test_lasting_connection_is_reported_unless_its_port_speaks_http(protoc
         monkeypatch.setattr(readiness, "connections_of", lambda pid: as_from_another_host(pid, port))
         check = ReadinessCheck(Task(peers=Peers(watches_connections=True)), os.getpid(), frozenset([port]))
         known = Readiness(ReadyState.READY, port, open_ports=(port,))
+        assert not check.suspected_cause()
         watching = asyncio.create_task(check.watch(known, 0, reports.append))
         result = replace(known, protocols={port: protocol}, lasting_ports=(port,) if protocol is Speaks.OTHER else ())
         await eventually("the result is reported", lambda: lines and reports[-1] == result)
+        assert f"`HEAD /` to port {port}" in check.suspected_cause()
         await asyncio.sleep(10 * readiness.LASTING)  # further readings must change nothing
         watching.cancel()
         client.close()

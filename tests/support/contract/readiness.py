@@ -5,7 +5,21 @@ from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
 
 from core.clock import MILLISECOND, SECOND
-from core.model import HealthCheck, Peers, PortConfig, Protocol, Readiness, ReadyState, Task, TaskState, TaskStatus
+from core.ids import new_id
+from core.model import (
+    HealthCheck,
+    Mount,
+    MountType,
+    Peers,
+    PortConfig,
+    Protocol,
+    Readiness,
+    ReadyState,
+    Task,
+    TaskState,
+    TaskStatus,
+    VolumeClaim,
+)
 from tests.support.contract.cases import case
 from tests.support.servers.engine_node import SLEEP, Node, make_task
 from tests.support.waiting import eventually
@@ -127,6 +141,20 @@ async def failures_count_after_an_early_success(node: Node) -> None:
     task = make_task(*SLEEP, health_check=check, template={"service_labels": START_PERIOD})
     assert (await node.run(task)).state is TaskState.RUNNING
     assert (await node.until(task, TaskState.FAILED)).err.startswith("unhealthy container")
+
+
+@case
+async def failed_checks_end_a_server_only_if_it_is_not_converting_its_data(node: Node) -> None:
+    # The first failure makes the container unhealthy, and the fifth check passes.
+    test = ("CMD-SHELL", "echo >> /checks; [ $(wc -l < /checks) -gt 4 ]")
+    check = HealthCheck(test, SECOND, retries=1)
+    for script, expected in (("echo 2 > /data/version", TaskState.RUNNING), ("true", TaskState.FAILED)):
+        name = f"converted-{new_id()}"
+        mounts = (Mount(MountType.VOLUME, name, "/data"),)
+        command = ("sh", "-c", f"{script}; exec sleep 1000")
+        task = make_task(*command, mounts=mounts, health_check=check, template={"service_labels": PORT})
+        status = await node.run(replace(task, volumes=(VolumeClaim(name=name),)))
+        assert status.state is expected, status.err
 
 
 async def restarted_daemon_continues_to_wait_for_a_port(start: Callable[[], AbstractAsyncContextManager[Node]]) -> None:

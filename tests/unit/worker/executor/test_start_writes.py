@@ -11,11 +11,12 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from core.clock import SECOND
-from core.model import ContainerStatus, Task, TaskSpec, TaskState, TaskStatus, VolumeClaim
+from core.model import ContainerStatus, Peers, Task, TaskSpec, TaskState, TaskStatus, VolumeClaim
 from core.settings import ready
 from tests.support.waiting import eventually
 from worker.executor import machine, start_writes
-from worker.executor.start_writes import reporting_writes
+from worker.executor.containers import Container
+from worker.executor.start_writes import finish_conversion, reporting_writes
 from worker.volumes import recent_writes
 from worker.volumes.recent_writes import has_write_since
 
@@ -93,6 +94,43 @@ async def test_write_in_a_quick_start_is_reported_at_its_end(data, tmp_path, con
     async with reporting_writes(task, container, volumes_in(tmp_path), reports.append):
         os.utime(data, (1, time.time() - age))
     assert reports == expected
+
+
+@pytest.mark.parametrize(
+    ("peers", "sockets", "quiet_time", "expected"),
+    [
+        (Peers(ports=(80,)), [], 60 * SECOND, True),
+        (Peers(ports=(80,)), [("0.0.0.0", 80)], 60 * SECOND, False),
+        (Peers(ports=(80,)), [], 0, False),
+        (Peers(), [], 60 * SECOND, False),
+    ],
+    ids=["converts", "listens", "has stopped writing", "worker"],
+)
+async def test_only_a_server_that_still_writes_and_does_not_listen_is_converting(
+    data: Path, tmp_path: Path, container, monkeypatch, peers, sockets, quiet_time: int, expected: bool
+):
+    monkeypatch.setattr("worker.listeners.listeners_of", lambda pid: sockets)
+    monkeypatch.setattr(start_writes, "_QUIET_TIME", quiet_time)
+    task = replace(TASK, peers=peers)
+    async with reporting_writes(task, container, volumes_in(tmp_path), Mock()) as is_converting:
+        (data / "version").touch()
+        assert await is_converting() is expected
+
+
+@pytest.mark.parametrize("gets_healthy", [True, False])
+async def test_failed_checks_count_only_if_the_conversion_ends_without_health(monkeypatch, gets_healthy: bool):
+    monkeypatch.setattr(start_writes, "_QUIET_TIME", 1)
+    container = Container("c1")
+    container.record_health(False)
+    is_converting = AsyncMock(return_value=True)
+    waiting = asyncio.create_task(finish_conversion(container, is_converting))
+    await eventually("a second look at the data", lambda: is_converting.await_count > 1)
+    if gets_healthy:
+        container.record_health(True)
+    else:
+        is_converting.return_value = False
+    await waiting
+    assert container.unhealthy.done() is not gets_healthy
 
 
 def test_running_task_has_written_but_no_longer_converts():

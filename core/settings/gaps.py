@@ -1,10 +1,11 @@
-"""Finds the outages that come from routes, ports and networks which change their services."""
+"""Finds the outages that come from routes, ports and networks which change their services, or close."""
 
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from core.settings import ready
 from core.settings.routes import valid_routes
+from core.words import pluralize, shortened
 
 
 class Exposure(NamedTuple):
@@ -28,7 +29,7 @@ def sites_of(labels: Mapping[str, str]) -> list[str]:
 
 def gaps_between(current: Exposures, desired: Exposures) -> list[str]:
     """Return a sentence for each outage. Only services that stay in the stack count."""
-    return [*_of_moves(current, desired), *_of_networks(current, desired)]
+    return [*_of_moves(current, desired), *_of_closed_ports(current, desired), *_of_networks(current, desired)]
 
 
 def _of_moves(current: Exposures, desired: Exposures) -> Iterator[str]:
@@ -44,6 +45,15 @@ def _of_moves(current: Exposures, desired: Exposures) -> Iterator[str]:
                         f"{address} is down until {taker} is ready, because {giver} gives it up first. To avoid "
                         f"this, first deploy {taker} with another route"
                     )
+
+
+def _of_closed_ports(current: Exposures, desired: Exposures) -> Iterator[str]:
+    kept = {number for exposure in desired.values() for number in exposure.published}
+    for name in sorted(current.keys() & desired.keys()):
+        closed = sorted(current[name].published - kept)
+        if closed:
+            ports = f"{pluralize(len(closed), 'port')} {shortened(', '.join(map(str, closed)), 100)}"
+            yield f"{name} closes its published {ports} at once, before the new version has proved itself"
 
 
 def _of_networks(current: Exposures, desired: Exposures) -> Iterator[str]:

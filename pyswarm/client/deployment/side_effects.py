@@ -17,7 +17,7 @@ from pyswarm.client.hazards import hazards_of, hazards_read, report
 from pyswarm.client.lookups import filters_for, network_names, specs_of
 from pyswarm.client.reads import Read
 from pyswarm.client.stopping import is_job
-from pyswarm.client.texts.plans import MAY_BE_KILLED, Plans, plans_of, runs_twice
+from pyswarm.client.texts.plans import MAY_BE_KILLED, Plans, plans_of, request_notes, runs_twice
 from pyswarm.client.workloads import main_of
 from pyswarm.common import api
 from pyswarm.common.references import NOUNS
@@ -61,6 +61,8 @@ def warn_of_deployment(
     running = running_tasks(client, desired.name, existing)
     _warn_of_edits(client, desired, running, replaced, options, reporter)
     unannounced = announce(specs, replaced, running, tried, options, reporter)
+    for note in request_notes(tried.get("Release") if tried and plans else None, specs):
+        reporter.warn(note)
     warn_of_data(client, [*replaced, *others], plans, unannounced, reporter)
     if options.is_safe and may_change:
         warn_of_moves(specs_of(existing), specs, networks, tried, options, reporter)

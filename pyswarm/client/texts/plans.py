@@ -2,8 +2,11 @@
 
 from collections.abc import Iterator, Mapping
 
+from core.known_software import NOT_HTTP
+from core.settings import ready
 from core.settings.releases import Method
-from core.words import pluralize
+from core.settings.routes import valid_routes
+from core.words import pluralize, shortened
 from pyswarm.common import api
 
 Plans = Mapping[str, api.UpdatePlan]
@@ -21,7 +24,7 @@ def plan_lines(release: api.Release | None) -> Iterator[str]:
     """Yield a line for each service whose tasks start again, like `shop_agent: batches, because it is global`."""
     if release is None:
         return
-    advised = {item["Name"] for item in release["Services"] if item.get("RepeatsPlan")}
+    advised = _advised(release)
     for name, plan in plans_of(release).items():
         if "Method" in plan:
             line = f"{name}: {plan['Method']}, because {reason_for(plan)}"
@@ -32,6 +35,36 @@ def plan_lines(release: api.Release | None) -> Iterator[str]:
             yield f"{line}; {BOTH_RUN}" if needs_advice else line
         elif "Refilled" in plan:
             yield f"{name}: {reason_for(plan)}"
+
+
+def request_notes(release: api.Release | None, specs: Mapping[str, api.ServiceSpec]) -> Iterator[str]:
+    """Yield a note for each server without a route whose old task may get the readiness check's HTTP request."""
+    if release is None:
+        return
+    advised = _advised(release)
+    for name, plan in plans_of(release).items():
+        if runs_twice(plan) and name not in advised and (ports := _asked_ports(specs[name])):
+            yield (
+                f"note: a running task of {name} may get `HEAD /` on {ports}, to find out whether it speaks HTTP. If "
+                "that could crash it, add a health check"
+            )
+
+
+def _asked_ports(spec: api.ServiceSpec) -> str:
+    """Return a phrase for the ports; empty if none is asked."""
+    named = ready.valid_settings(spec["Labels"]).ports
+    test = (spec["TaskTemplate"]["ContainerSpec"].get("Healthcheck") or {}).get("Test")
+    if named is None or valid_routes(spec["Labels"]) or (test and test != ["NONE"]):
+        return ""
+    if not named:
+        return "its open ports"
+    ports = sorted(named - NOT_HTTP)
+    return f"{pluralize(len(ports), 'port')} {shortened(', '.join(map(str, ports)), 60)}" if ports else ""
+
+
+def _advised(release: api.Release) -> set[str]:
+    """Return the names of the services whose last update has had the same advice."""
+    return {item["Name"] for item in release["Services"] if item.get("RepeatsPlan")}
 
 
 def runs_twice(plan: api.UpdatePlan) -> bool:

@@ -150,6 +150,11 @@ async def test_announcement_has_all_lines_that_avoid_the_outage(stack, cluster: 
             "! port 8080 is down until shop_proxy is ready",
         ),
         (
+            "web: {image: web, ports: ['8080:80', '8443:443']}",
+            "web: {image: web, ports: ['8443:443']}",
+            "! shop_web closes its published port 8080 at once",
+        ),
+        (
             "api: {image: api, expose: [80]}, web: {image: web}",
             "api: {image: api, expose: [80], networks: [back]}, web: {image: web, networks: [back]}",
             "! shop_web cannot reach shop_api until both have restarted",
@@ -174,6 +179,36 @@ async def test_other_outages_are_announced(stack, cluster: MemoryCluster, level,
     for command in ("plan", "deploy"):
         (line,) = outages(await stack(command, text % new))
         assert line.startswith(announcement)
+
+
+async def test_port_of_a_route_is_announced_unless_a_task_has_it_open_or_is_checked_on_it(stack, cluster):
+    text = "services: {web: {image: 'web:%s', x-routes: ['shop.test:%s']}}"
+    await stack("deploy", text % (1, 80))
+    await report_open_port(cluster, "shop_web")
+    assert outages(await stack("plan", text % (1, 9000))) == []
+    assert outages(await stack("plan", text % (2, 9001))) == []
+    for command in ("plan", "deploy"):
+        (line,) = outages(await stack(command, text % (1, 9001)))
+        assert line.startswith("! shop.test leads to port 9001 at once, which no task of shop_web has reported")
+
+
+@pytest.mark.parametrize(
+    ("keys", "is_asked"),
+    [
+        ("expose: [7000]", True),
+        ("expose: [7000], healthcheck: {test: 'true'}", False),
+        ("expose: [7000], deploy: {update_config: {order: stop-first}}", False),
+        ("expose: [6379], deploy: {update_config: {order: start-first}}", False),
+        ("x-routes: ['shop.test:7000']", False),
+    ],
+)
+async def test_request_to_a_running_server_without_a_route_is_announced(stack, keys: str, is_asked: bool):
+    text = "services: {game: {image: 'game:%s', %s}}"
+    await stack("deploy", text % (1, keys))
+    for command in ("plan", "deploy"):
+        result = await stack(command, text % (2, keys))
+        assert ("a running task of shop_game may get `HEAD /` on port 7000" in result.stderr) is is_asked
+        assert ("HEAD /" in result.stderr) is is_asked
 
 
 async def test_plan_says_which_service_cannot_be_pruned_last(pyswarm: PyswarmCli, stack):

@@ -1,6 +1,6 @@
 """Announces the outages of a release, and what avoids them."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -12,7 +12,10 @@ from core.settings.service import settings_of
 from core.units import format_duration
 from manager.control.releases.update_plan.changes import GroupChange, main_name
 from manager.control.releases.update_plan.methods import obstacles_of
+from manager.queries.clients import open_ports_of
+from manager.queries.conditions import serving_tasks
 from manager.queries.releases import repeats_plan, services_of, unpacked
+from manager.queries.tasks import replaces_tasks
 from manager.queries.update_order import Obstacle
 from manager.routing.holds import planned_hold
 from manager.routing.ports import ports_of
@@ -47,7 +50,24 @@ def with_announcements(view: View, release: Release, result: ReleaseResult) -> R
                 repeated[member.name] = outage.without_advice()
     current = {name: service.spec for name, service in services_of(view, release.stack).items()}
     gaps = gaps_between(_exposures(view, current), _exposures(view, wanted))
+    gaps += _doubtful_ports(view, release.stack, wanted)
     return replace(result, outages=outages, repeated_outages=repeated, gaps=tuple(gaps))
+
+
+def _doubtful_ports(view: View, stack: str, wanted: Mapping[str, ServiceSpec]) -> Iterator[str]:
+    """Announce each route that gets a port which no task has shown. Only a new task would be checked on it first."""
+    for name, service in services_of(view, stack).items():
+        spec = wanted.get(name)
+        if spec is None or replaces_tasks(service.spec.task, spec.task) or not serving_tasks(view, service):
+            continue
+        earlier = {route.key: route.port for route in settings_of(service.spec).routes}
+        known = {*earlier.values(), *open_ports_of(view, service)}
+        for route in settings_of(spec).routes:
+            if route.key in earlier and route.port not in known:
+                yield (
+                    f"{route.key.removesuffix('/')} leads to port {route.port} at once, which no task of {name} has "
+                    "reported as open. If it is wrong, requests fail until the revert"
+                )
 
 
 def _of_restart(change: GroupChange, plan: UpdatePlan) -> _Outage | None:

@@ -300,6 +300,26 @@ async def test_deploy_waits_for_a_leader_before_it_sends_the_release(shop: Shop)
     assert shop.image() == "app:2"
 
 
+async def test_run_warns_while_a_migration_has_a_version_that_was_undone_for_the_others(shop: Shop):
+    async def release(version: int, error: str = "") -> None:
+        deploying = asyncio.create_task(shop.deploy(version, migrates=True))
+        for _ in range(3 if error else 1):
+            await shop.end_migration(error)
+        assert (await deploying).exit == bool(error)
+
+    async def warning(name: str = "shop_migrate") -> str:
+        return (await shop.pyswarm.run("stack", "run", name, "true")).stderr
+
+    await release(2)
+    await release(3)
+    assert "WARNING" not in await warning()
+    await shop.pyswarm("stack", "rollback", "shop")
+    assert "shop_migrate still has its image and settings from before the rollback in release 4" in await warning()
+    await release(5, error="task: non-zero exit (1)")
+    assert "shop_migrate still has its image and settings of the failed release 5" in await warning()
+    assert "WARNING" not in await warning("shop_web")
+
+
 def large_services() -> dict[str, object]:
     random = Random(0)
     return {

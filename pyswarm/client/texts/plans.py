@@ -13,6 +13,7 @@ Plans = Mapping[str, api.UpdatePlan]
 """By the names of the services, in the order of the release."""
 MAY_BE_KILLED = "a new task may be killed for memory, which fails the release"
 BOTH_RUN = "old and new tasks run at the same time: if they must not, as with a scheduler, write `order: stop-first`"
+_HTTP_PORTS = frozenset({80, 8000, 8080})
 
 
 def plans_of(release: api.Release | None) -> Plans:
@@ -51,14 +52,14 @@ def request_notes(release: api.Release | None, specs: Mapping[str, api.ServiceSp
 
 
 def _asked_ports(spec: api.ServiceSpec) -> str:
-    """Return a phrase for the ports; empty if none is asked."""
+    """Return a phrase for the ports; empty if none is asked, or all expect HTTP."""
     named = ready.valid_settings(spec["Labels"]).ports
     test = (spec["TaskTemplate"]["ContainerSpec"].get("Healthcheck") or {}).get("Test")
     if named is None or valid_routes(spec["Labels"]) or (test and test != ["NONE"]):
         return ""
     if not named:
         return "its open ports"
-    ports = sorted(named - NOT_HTTP)
+    ports = sorted(named - NOT_HTTP - _HTTP_PORTS)
     return f"{pluralize(len(ports), 'port')} {shortened(', '.join(map(str, ports)), 60)}" if ports else ""
 
 

@@ -196,6 +196,7 @@ async def test_port_of_a_route_is_announced_unless_a_task_has_it_open_or_is_chec
     ("keys", "is_asked"),
     [
         ("expose: [7000]", True),
+        ("expose: [80]", False),
         ("expose: [7000], healthcheck: {test: 'true'}", False),
         ("expose: [7000], deploy: {update_config: {order: stop-first}}", False),
         ("expose: [6379], deploy: {update_config: {order: start-first}}", False),

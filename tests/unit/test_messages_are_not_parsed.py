@@ -24,6 +24,7 @@ ALLOWED = {
     "manager/orchestrator/update_details.py": "for records from before feature level 8",
     "manager/storage/volumes/problems.py": _STORED,
     "pyswarm/client/compose/document.py": _FOREIGN,
+    "pyswarm/client/compose/hidden_values.py": "it searches for stored values, not for the wording",
     "pyswarm/client/deployment/release_waiting.py": _LAYOUT,
     "pyswarm/client/errors.py": _LAYOUT,
     "pyswarm/client/formatting.py": _LAYOUT,

@@ -5637,6 +5637,7 @@ class RouterSpec(_message.Message):
     ACME_FIELD_NUMBER: _builtins.int
     ACCESS_LOG_FIELD_NUMBER: _builtins.int
     PROXY_PROTOCOL_FROM_FIELD_NUMBER: _builtins.int
+    SKIPS_NODES_FIELD_NUMBER: _builtins.int
     http_port: _builtins.int
     https_port: _builtins.int
     tls: _builtins.bool
@@ -5644,6 +5645,7 @@ class RouterSpec(_message.Message):
     replicas: _builtins.int
     is_global: _builtins.bool
     access_log: _builtins.bool
+    skips_nodes: _builtins.bool
     @_builtins.property
     def trusted_proxies(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -5663,10 +5665,11 @@ class RouterSpec(_message.Message):
         acme: Global___AcmeSettings | None = ...,
         access_log: _builtins.bool = ...,
         proxy_protocol_from: _abc.Iterable[_builtins.str] | None = ...,
+        skips_nodes: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_log", b"access_log", "acme", b"acme", "http_port", b"http_port", "https_port", b"https_port", "image", b"image", "is_global", b"is_global", "proxy_protocol_from", b"proxy_protocol_from", "replicas", b"replicas", "tls", b"tls", "trusted_proxies", b"trusted_proxies"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_log", b"access_log", "acme", b"acme", "http_port", b"http_port", "https_port", b"https_port", "image", b"image", "is_global", b"is_global", "proxy_protocol_from", b"proxy_protocol_from", "replicas", b"replicas", "skips_nodes", b"skips_nodes", "tls", b"tls", "trusted_proxies", b"trusted_proxies"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

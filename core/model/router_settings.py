@@ -51,6 +51,8 @@ class RouterSpec:
     """Whether the router's tasks print a line for each request."""
     proxy_protocol_from: tuple[str, ...] = ()
     """The CIDRs of the load balancers, whose connections must begin with a header of the PROXY protocol."""
+    skips_nodes: bool = False
+    """Whether those networks leave out the nodes. False for a list from version 0.6, which may mean a node."""
 
 
 @dataclass(frozen=True, slots=True)

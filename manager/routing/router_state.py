@@ -12,8 +12,10 @@ from core.settings.routes import is_router
 from core.settings.service import settings_of
 from manager.networks.change_log import Log
 from manager.queries.clients import has_switched, is_switching
+from manager.queries.node_addresses import data_path_of
 from manager.queries.releases import services_of
 from manager.queries.sidecars import main_task_of
+from manager.routing.balancers import balancer_networks
 from manager.routing.certificates.choice import certificate_for, name_for
 from manager.routing.claims import RouteClaims
 from manager.routing.fallbacks import as_message, fallback_servers
@@ -42,6 +44,7 @@ class _Outdated:
     hosts: set[str] = field(default_factory=set)
     certificates: set[str] = field(default_factory=set)
     """Names of Certificate objects."""
+    has_settings: bool = False
 
 
 class RouterTable:
@@ -80,6 +83,8 @@ class RouterTable:
         outdated = _Outdated()
         for event in events:
             self._note(view, event, outdated, version)
+        if outdated.has_settings:
+            self._update_settings(view, version)
         withdrawn = self._update_servers(view, outdated)
         for service_id in outdated.services:
             self._update_service(view, service_id, version)
@@ -147,6 +152,7 @@ class RouterTable:
         elif isinstance(item, Node):
             if is_deleted or (isinstance(old, Node) and _reach_of(old) != _reach_of(item)):
                 outdated.tasks.update((task.id, task.service_id) for task in view.tasks_of_node(item.id))
+            outdated.has_settings |= is_deleted or not isinstance(old, Node) or _has_new_address(old, item)
         elif isinstance(item, Release):
             if not isinstance(old, Release) or old.state != item.state:
                 outdated.specs.update(one.id for one in services_of(view, item.stack).values() if one.is_passive)
@@ -155,7 +161,7 @@ class RouterTable:
         elif isinstance(item, Certificate):
             outdated.certificates.add(item.spec.name)
         elif isinstance(item, Router | Gateway):
-            self._update_settings(view, version)
+            outdated.has_settings = True
             outdated.services.update(self._routed)  # for their maintenance
 
     def _note_task(self, view: View, task: Task, outdated: _Outdated) -> None:
@@ -304,8 +310,12 @@ def _settings_of(view: View) -> RouterSettings:
         thumbprint,
         spec.access_log,
         gateway,
-        spec.proxy_protocol_from,
+        balancer_networks(view, spec),
     )
+
+
+def _has_new_address(old: Node, node: Node) -> bool:
+    return (old.status.addr, data_path_of(old)) != (node.status.addr, data_path_of(node))
 
 
 def _reach_of(node: Node) -> tuple[bool, int, tuple[str, ...]]:

@@ -37,7 +37,7 @@ PURE_MODULES = {
     "manager/queries": "bindings constraints encryption finding ingress_network last_servers lookup mounts nodes paths"
     " cluster_time pressure waits worse_paths"
     " releases clients data handover team_fields team_references team_refusal team_rules teams",
-    "manager/routing": "claims fallbacks feed holds image ports router_commands"
+    "manager/routing": "balancers claims fallbacks feed holds image ports router_commands"
     " router_keeper router_state servers settings traffic",
     "manager/routing/certificates": "findings",
     "manager/routing/certificates/acme": "addresses failure validation",

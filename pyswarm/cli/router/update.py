@@ -1,6 +1,6 @@
 """`router update`."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from ipaddress import ip_address, ip_network
 
 import click
@@ -76,7 +76,7 @@ def update(client: Client, /, detach: bool, quiet: bool, **given: FlagValue) -> 
         print_consent(router["Spec"]["ACME"])
     print_warnings(filter(None, (router["Problem"],)))
     if changes.get("ProxyProtocolFrom"):
-        print_warnings(_nodes_among(router["Spec"]["ProxyProtocolFrom"], client.get("/nodes")))
+        _print_included_nodes(router, client.get("/nodes"))
     current = _service_of(client, router)
     if detach or current is None or (service is not None and service["Spec"] == current["Spec"]):
         _check_default_image(client, changes)
@@ -95,15 +95,21 @@ def update(client: Client, /, detach: bool, quiet: bool, **given: FlagValue) -> 
     _check_default_image(client, changes)
 
 
-def _nodes_among(balancers: Sequence[str], nodes: Sequence[api.Node]) -> Iterator[str]:
-    """Yield a warning for each network of load balancers that includes a node."""
+def _print_included_nodes(router: api.Router, nodes: Sequence[api.Node]) -> None:
+    """Say what applies to the nodes in the networks of the load balancers."""
     addresses = [ip_address(node["Status"]["Addr"]) for node in nodes if node["Status"].get("Addr")]
-    for network in map(ip_network, balancers):
-        if included := next((address for address in addresses if address in network), None):
-            yield (
-                f"{network} includes the node at {included}, whose programs may then claim any client's address, and "
-                "must send the PROXY header: name only the load balancers"
-            )
+    for network in map(ip_network, router["Spec"]["ProxyProtocolFrom"]):
+        included = [address for address in addresses if address in network]
+        if not included:
+            continue
+        if network.num_addresses > 1 and router.get("ProxyProtocolSkipsNodes"):
+            print_text(f"The nodes in {network} are left out. If a balancer runs on a node, name its address too.")
+            continue
+        warning = (
+            f"{network} includes the node at {included[0]}, whose programs may then claim any client's address, and "
+            "must send the PROXY header: name a node only if a load balancer runs on it"
+        )
+        print_warnings([warning])
 
 
 def _check_default_image(client: Client, changes: api.RouterUpdate) -> None:

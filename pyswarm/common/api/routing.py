@@ -83,6 +83,7 @@ class Router(Meta):
     Replicas: int | None
     DefaultImage: RouterImage | None
     ACMEAccount: AcmeAccount | None
+    ProxyProtocolSkipsNodes: NotRequired[bool]
     IsImageGivenUp: bool
     Problem: str
 

@@ -4,11 +4,13 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, TypeVar
 
+from core.levels import LEVEL_0_7
 from core.model import AcmeAccount, AcmeSettings, RouterSpec
 from manager.routing.image import build_of, default_image
 from manager.routing.router_keeper import failed_upgrade, problem_of
 from manager.routing.settings import router_of, router_service
 from manager.state.store import View
+from manager.state.store.level import level_of
 from pyswarm.common import api
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.json_types import show_meta
@@ -45,8 +47,11 @@ _ACME = {
 _READERS: Mapping[type, Any] = {bool: Fields.flag, int: Fields.integer, str: Fields.text, tuple: Fields.texts}
 
 
-def changed_settings(spec: RouterSpec, fields: Fields) -> RouterSpec:
-    """Return `spec` with the settings in `fields`. Absent settings stay. Raises InvalidArgument for an unknown key."""
+def changed_settings(view: View, fields: Fields) -> RouterSpec:
+    """Return the spec with the settings in `fields`. Absent ones stay. Raises InvalidArgument for an unknown key."""
+    spec = router_of(view).spec
+    if fields.has("ProxyProtocolFrom"):
+        spec = replace(spec, skips_nodes=level_of(view) >= LEVEL_0_7)
     if (acme := fields.child("ACME")) is not None:
         spec = replace(spec, acme=_changed(spec.acme, _ACME, acme))
     return _changed(spec, _SETTINGS, fields)
@@ -63,6 +68,7 @@ def show_router(view: View) -> api.Router:
         "Replicas": service.spec.replicas if service is not None else 0,
         "DefaultImage": {"Reference": router.default_image, "HAProxy": build_of(image).version} if image else None,
         "ACMEAccount": _show_account(router.acme_account) if router.acme_account else None,
+        "ProxyProtocolSkipsNodes": router.spec.skips_nodes,
         "IsImageGivenUp": bool(failed_upgrade(view)),
         "Problem": problem_of(view) or failed_upgrade(view),
     }

@@ -38,7 +38,7 @@ async def test_each_flag_changes_only_its_settings(pyswarm, cluster):
             "--no-tls --trusted-proxy 10.0.0.1,10.1.0.0/16 --trusted-proxy FD00::/8",
             {"tls": False, "trusted_proxies": ("10.0.0.1/32", "10.1.0.0/16", "fd00::/8")},
         ),
-        ("--proxy-protocol-from 10.0.0.1", {"proxy_protocol_from": ("10.0.0.1/32",)}),
+        ("--proxy-protocol-from 10.0.0.1", {"proxy_protocol_from": ("10.0.0.1/32",), "skips_nodes": True}),
         ("--proxy-protocol-from none", {"proxy_protocol_from": ()}),
         ("--access-log", {"access_log": True}),
         ("--replicas 2 --image haproxy:3", {"replicas": 2, "is_global": False, "image": "haproxy:3"}),
@@ -87,7 +87,8 @@ async def test_response_has_every_setting_and_no_key(session, pyswarm, cluster, 
     await cluster.write(lambda tx: change_router(tx, acme_account=account))
     async with session.post(UPDATE, json={"HTTPPort": 81}) as response:
         router = await response.json()
-    assert (len(router["Spec"]), len(router["Spec"]["ACME"])) == (len(fields(RouterSpec)), len(fields(AcmeSettings)))
+    shown = [*router["Spec"], router["ProxyProtocolSkipsNodes"]]  # no request can set the last one
+    assert (len(shown), len(router["Spec"]["ACME"])) == (len(fields(RouterSpec)), len(fields(AcmeSettings)))
     assert router["ACMEAccount"]["URL"] == account.url
     events = await pyswarm("events", "--since", "0", "--until", str(after_all_events), "--filter", "type=router")
     assert "http-port.new=81, http-port.old=80" in events.lines[-1]
@@ -136,6 +137,20 @@ async def test_users_cannot_change_remove_or_imitate_the_service(pyswarm, docker
     assert (await docker("service", "ls", "-q")).lines == []
 
 
-async def test_network_of_balancers_that_includes_a_node_gets_a_warning(pyswarm, cluster) -> None:
-    assert "includes the node at" in (await pyswarm("router", "update", "--proxy-protocol-from=0.0.0.0/0")).stderr
-    assert "includes" not in (await pyswarm("router", "update", "--proxy-protocol-from=203.0.113.9")).stderr
+async def test_nodes_are_left_out_of_a_network_of_balancers_and_a_named_one_gets_a_warning(pyswarm, cluster) -> None:
+    wide = await pyswarm("router", "update", "--proxy-protocol-from=0.0.0.0/0")
+    assert "The nodes in 0.0.0.0/0 are left out" in wide.stdout
+    assert not wide.stderr
+    assert "not from a node" in (await pyswarm("router", "inspect", "--pretty")).stdout
+    address = next(node.status.addr for node in cluster.store.nodes())
+    assert "includes the node at" in (await pyswarm("router", "update", f"--proxy-protocol-from={address}")).stderr
+    assert (await pyswarm("router", "update", "--proxy-protocol-from=203.0.113.9")).lines == ["Router updated."]
+
+
+async def test_balancers_of_an_earlier_version_keep_their_nodes_until_they_are_named_again(pyswarm, cluster) -> None:
+    earlier = RouterSpec(proxy_protocol_from=("0.0.0.0/0",))
+    await cluster.control.update_router(router_of(cluster.store).meta.version, earlier)
+    await pyswarm("router", "update", "--access-log")
+    assert not router_of(cluster.store).spec.skips_nodes
+    await pyswarm("router", "update", "--proxy-protocol-from=0.0.0.0/0")
+    assert router_of(cluster.store).spec.skips_nodes

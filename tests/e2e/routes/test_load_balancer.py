@@ -5,6 +5,7 @@ import ssl
 import subprocess
 from contextlib import closing
 from http.client import HTTPSConnection
+from ipaddress import ip_address, ip_network
 from pathlib import Path
 from socket import create_connection
 
@@ -72,12 +73,20 @@ def test_allow_and_the_application_see_the_visitor(tmp_path: Path) -> None:
                 assert site.headers["strict-transport-security"] == "max-age=60"
             assert curl(m1, "http://shop.test/", "--haproxy-protocol", client=w1).status == 400
 
+            # The whole network, as for a balancer whose address changes.
+            network = ip_network(f"{own_address}/24", strict=False)
+            assert ip_address(m1.address) in network
+            cluster.pyswarm("m1", "router", "update", f"--proxy-protocol-from={network}")
+            cluster.pyswarm("m1", "router", "update", "--force")  # waits until the routers have the settings
+            assert visit(balancer, VISITOR, "/api").json["headers"]["x-real-ip"] == VISITOR
+            for client in cluster.hosts:
+                assert curl(m1, "https://shop.test/", client=client).status == 200
+                assert curl(m1, "http://shop.test/", "--haproxy-protocol", client=client).status == 400
+
             # A node's own connections pass its relay. The change also makes the routers reload.
             with closing(kept_connection(balancer)) as connection:
                 assert address_seen(connection) == VISITOR
-                cluster.pyswarm(
-                    "m1", "router", "update", f"--proxy-protocol-from={own_address},{m1.address},{w1.address}"
-                )
+                cluster.pyswarm("m1", "router", "update", f"--proxy-protocol-from={network},{m1.address},{w1.address}")
                 for host in cluster.hosts:
                     wait_for(
                         "the header passes the relay",

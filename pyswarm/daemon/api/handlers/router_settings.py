@@ -35,11 +35,11 @@ async def update(request: web.Request) -> web.Response:
     cluster, body = control(request), await read_body(request)
     await cluster.check_kind(Router)
     for attempts_left in reversed(range(_ATTEMPTS)):
-        fields, router = Fields(body), router_of((await cluster.read_state()).view)
+        fields, view = Fields(body), (await cluster.read_state()).view
         restart, renew_image = fields.flag("Restart"), fields.flag("RenewImage")
-        spec = changed_settings(router.spec, fields)
+        spec = changed_settings(view, fields)
         try:
-            await cluster.update_router(router.meta.version, spec, restart, renew_image, by=author(request))
+            await cluster.update_router(router_of(view).meta.version, spec, restart, renew_image, by=author(request))
             break
         except OutOfSequence:  # the leader also writes this object
             if not attempts_left:

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import replace
+from ipaddress import ip_network
 from random import Random
 
 import pytest
@@ -13,6 +14,7 @@ from core.model import (
     Config,
     ConfigSpec,
     ContainerStatus,
+    Node,
     NodeState,
     PortConfig,
     Router,
@@ -433,3 +435,35 @@ def test_routers_get_the_page_of_a_route_when_its_config_changes() -> None:
     assert world.state().services[0].pages == {}
     world.put(Config("c1", spec=ConfigSpec(name="sorry", data="Später\r\n".encode("utf-16"))))
     assert world.state().services[0].pages == {"Sorry": "Später\n"}
+
+
+def at_address(node_id: str, address: str, data_path: str = "") -> Node:
+    node = routing_node(node_id)
+    description = replace(node.description, data_path_addr=data_path)
+    return replace(node, description=description, status=replace(node.status, addr=address))
+
+
+def not_balancers(world: World) -> set[str]:
+    """Return the addresses of 192.0.2.0/24 from which the routers expect no PROXY header."""
+    named = {address for text in world.state().settings.proxy_protocol_from for address in ip_network(text)}
+    return {str(address) for address in ip_network("192.0.2.0/24") if address not in named}
+
+
+def test_network_of_balancers_leaves_out_the_present_nodes_unless_one_is_named() -> None:
+    spec = RouterSpec(proxy_protocol_from=("192.0.2.0/24", "192.0.2.9/32", "2001:db8::/126"), skips_nodes=True)
+    world = World(WEB, Router(ROUTER_ID, spec=spec), at_address("new", ""))
+    assert not_balancers(world) == {"192.0.2.1"}
+    world.put(at_address("n4", "192.0.2.4"), at_address("n5", "198.51.100.5", "192.0.2.5"))
+    world.put(at_address("balancer", "192.0.2.9"))
+    assert not_balancers(world) == {"192.0.2.1", "192.0.2.4", "192.0.2.5"}
+    world.put(at_address("n4", "192.0.2.255"))
+    assert not_balancers(world) == {"192.0.2.1", "192.0.2.255", "192.0.2.5"}
+    world.delete(Node, "n5")
+    assert not_balancers(world) == {"192.0.2.1", "192.0.2.255"}
+    world.put(at_address("n6", "198.51.100.6"))
+    assert world.changes() == []  # a change would reload the routers
+
+
+def test_network_of_balancers_from_version_0_6_still_includes_the_nodes() -> None:
+    world = World(WEB, Router(ROUTER_ID, spec=RouterSpec(proxy_protocol_from=("192.0.2.0/24",))))
+    assert not_balancers(world) == set()

@@ -7294,10 +7294,12 @@ class Alert(_message.Message):
     TITLE_FIELD_NUMBER: _builtins.int
     STAGE_FIELD_NUMBER: _builtins.int
     SINCE_FIELD_NUMBER: _builtins.int
+    INCIDENT_FIELD_NUMBER: _builtins.int
     key: _builtins.str
     title: _builtins.str
     stage: _builtins.int
     since: _builtins.int
+    incident: _builtins.str
     def __init__(
         self,
         *,
@@ -7305,10 +7307,11 @@ class Alert(_message.Message):
         title: _builtins.str = ...,
         stage: _builtins.int = ...,
         since: _builtins.int = ...,
+        incident: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "since", b"since", "stage", b"stage", "title", b"title"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["incident", b"incident", "key", b"key", "since", b"since", "stage", b"stage", "title", b"title"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -7322,10 +7325,13 @@ class Notification(_message.Message):
     BODY_FIELD_NUMBER: _builtins.int
     IS_END_FIELD_NUMBER: _builtins.int
     KEY_FIELD_NUMBER: _builtins.int
+    CLOSES_FIELD_NUMBER: _builtins.int
     title: _builtins.str
     body: _builtins.str
     is_end: _builtins.bool
     key: _builtins.str
+    @_builtins.property
+    def closes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -7333,10 +7339,11 @@ class Notification(_message.Message):
         body: _builtins.str = ...,
         is_end: _builtins.bool = ...,
         key: _builtins.str = ...,
+        closes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "is_end", b"is_end", "key", b"key", "title", b"title"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "closes", b"closes", "is_end", b"is_end", "key", b"key", "title", b"title"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

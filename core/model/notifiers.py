@@ -27,6 +27,8 @@ class Alert:
     stage: int = 0
     """A problem gets a further message if this number rises."""
     since: int = 0
+    incident: str = ""
+    """The key of the summary that has reported the problem last; empty if its own message has."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +38,9 @@ class Notification:
     is_end: bool = False
     """Whether this is an all-clear."""
     key: str = ""
-    """The same for all messages about one problem, and unique among clusters. A summary has none."""
+    """The same for all messages about one problem, and unique among clusters."""
+    closes: tuple[str, ...] = ()
+    """The keys of further incidents that have ended. Only on-call services are told."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,7 +2,7 @@
 
 import hashlib
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 
 from core.errors import InvalidArgument, ResourceExhausted
@@ -22,7 +22,7 @@ MOST_ALERTS = 500
 MOST_QUEUED = 50
 """With this limit and MOST_ALERTS, a notifier fits into an entry of the Raft log."""
 MOST_AT_ONCE = 10
-"""More messages of one check are sent as one summary."""
+"""More messages of one check are sent as one summary. Its incident lasts until all its problems have ended."""
 _KEY_LENGTH = 32
 _LONGEST_URL = 4096
 _URL = re.compile(r"[A-Za-z0-9+]{1,32}://.")
@@ -52,7 +52,8 @@ def with_news(
     """Return the notifier with a queued message for each problem that is new to it, and for each that has ended."""
     alerts = {alert.key: alert for alert in notifier.alerts if not has_ended(alert.key)}
     ended = [alert for alert in notifier.alerts if alert.key not in alerts]
-    news = [_with_key(texts.of_end(alert, now), notifier, alert.key) for alert in ended]
+    news = [replace(texts.of_end(alert, now), key=_key(notifier, alert.key)) for alert in ended]
+    reported = []
     for key, problem in due.items():
         known = alerts.get(key)
         is_new = known is None and len(alerts) < MOST_ALERTS
@@ -60,17 +61,28 @@ def with_news(
         if is_new or is_worse:
             since = known.since if known else now
             alerts[key] = Alert(key, problem.title, problem.stage, since)
-            news.append(_with_key(texts.of_problem(view, problem), notifier, key))
+            news.append(replace(texts.of_problem(view, problem), key=_key(notifier, key)))
+            reported.append(key)
     if len(news) > MOST_AT_ONCE:
-        news = [texts.summary(news)]
+        incident = _key(notifier, f"summary {now}")
+        alerts |= {key: replace(alerts[key], incident=incident) for key in reported}
+        news = [replace(texts.summary(news), key=incident)]
+    if news:
+        closed = _incidents(notifier, notifier.alerts) - _incidents(notifier, alerts.values())
+        closed -= {message.key for message in news}
+        news[-1] = replace(news[-1], closes=tuple(sorted(closed)))
     queue = (*notifier.queue, *news)
     dropped = notifier.dropped + max(len(queue) - MOST_QUEUED, 0)
     return replace(notifier, alerts=tuple(alerts.values()), queue=queue[-MOST_QUEUED:], dropped=dropped)
 
 
-def _with_key(message: Notification, notifier: Notifier, cause: str) -> Notification:
-    digest = hashlib.sha256(f"{notifier.id} {cause}".encode()).hexdigest()
-    return replace(message, key=digest[:_KEY_LENGTH])
+def _incidents(notifier: Notifier, alerts: Iterable[Alert]) -> set[str]:
+    """Return the keys of the incidents that these alerts keep open."""
+    return {alert.incident or _key(notifier, alert.key) for alert in alerts}
+
+
+def _key(notifier: Notifier, cause: str) -> str:
+    return hashlib.sha256(f"{notifier.id} {cause}".encode()).hexdigest()[:_KEY_LENGTH]
 
 
 def with_losses(message: Notification, dropped: int) -> Notification:

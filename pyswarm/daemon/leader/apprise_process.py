@@ -36,6 +36,7 @@ _INCIDENT_KEYS = ("dedup", "alias", "entity_id", "external_id", "thirdparty")
 """The names under which apprise's plugins for on-call services take the key of an incident."""
 _OPSGENIE_APIS = {"opsgenie": "OPSGENIE_API_LOOKUP", "jira": "JIRA_API_LOOKUP"}
 """The plugins that use Opsgenie's API, each with the name of its table of URLs."""
+_CLOSING = "The problems of this incident have ended, or are part of a newer one."
 
 Settings = dict[str, Any]
 
@@ -47,6 +48,8 @@ class Request(TypedDict):
     body: str
     is_end: bool
     key: str
+    closes: list[str]
+    """The keys of further incidents to close, if the receiver has incidents."""
     reached: list[str]
     """The recipients to skip, from the output of earlier runs."""
 
@@ -72,6 +75,29 @@ def main() -> int:
 
 def run(request: Request) -> bool:
     """Return whether the URL is valid, and all its recipients have the message."""
+    # The closings come first, because a repeat of them does no harm.
+    if request["closes"] and _closes_incidents(request["url"]):
+        for key in request["closes"]:
+            closing: Request = {**request, "title": "Resolved", "body": _CLOSING, "is_end": True, "key": key}
+            if not _send(closing, is_tracked=False):
+                return False
+    return _send(request, is_tracked=True)
+
+
+def _closes_incidents(url: str) -> bool:
+    """Return whether the receiver is an on-call service, and the URL leaves its actions and keys to us."""
+    settings = url_to_dict(url)  # type: ignore[no-untyped-call]
+    if not settings or not _has_incidents(settings["schema"]):
+        return False
+    return settings.get("action", "map") == "map" and not any(map(settings.get, _INCIDENT_KEYS))
+
+
+def _has_incidents(scheme: str) -> bool:
+    return "map" in N_MGR[scheme].template_args.get("action", {}).get("values", ())
+
+
+def _send(request: Request, is_tracked: bool) -> bool:
+    """Send one message. If it `is_tracked`, report the recipients that have it."""
     settings = url_to_dict(request["url"])  # type: ignore[no-untyped-call]
     if not settings:
         return False
@@ -95,7 +121,8 @@ def run(request: Request) -> bool:
     receiver.socket_read_timeout = min(receiver.socket_read_timeout, _LONGEST_READ_TIMEOUT)
     if request["is_end"] and settings["schema"] in _OPSGENIE_APIS and receiver.action == "map":
         return _close_alert(receiver, settings["schema"], request["body"])
-    _track_recipients(receiver, request["reached"])
+    if is_tracked:
+        _track_recipients(receiver, request["reached"])
     return _notify(receiver, settings["schema"], request)
 
 
@@ -108,11 +135,9 @@ def _add_defaults(settings: Settings) -> None:
 
 def _add_incident(settings: Settings, key: str) -> None:
     """Let an on-call service open an incident for a problem, and close it at the all-clear. The URL has priority."""
-    plugin = N_MGR[settings["schema"]]
-    actions = plugin.template_args.get("action", {}).get("values", ())
-    if key and "map" in actions:
+    if key and _has_incidents(settings["schema"]):
         settings.setdefault("action", "map")
-        for name in inspect.signature(plugin).parameters:
+        for name in inspect.signature(N_MGR[settings["schema"]]).parameters:
             if name in _INCIDENT_KEYS and not settings.get(name):
                 settings[name] = key
     elif settings["schema"] in _OPSGENIE_APIS and settings.get("action", "map") == "map":

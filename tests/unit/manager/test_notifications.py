@@ -1,5 +1,6 @@
 """Which messages the leader queues. The cluster and its findings are real; the tests decide what a receiver accepts."""
 
+from collections.abc import Iterable
 from dataclasses import replace
 from functools import partial
 
@@ -285,6 +286,52 @@ def test_many_problems_give_a_summary_and_a_full_queue_says_what_it_has_dropped(
     assert (
         "3 earlier messages had to be dropped" in with_losses(cluster.notifier.queue[0], cluster.notifier.dropped).body
     )
+
+
+class OnCall:
+    """Keeps the open incidents of an on-call service that gets each message at once."""
+
+    def __init__(self, cluster: Watched) -> None:
+        self._cluster = cluster
+        self._notifier = cluster.notifier
+        self.incidents: set[str] = set()
+
+    def check(self, problems: Iterable[int], stage: int = 0) -> int:
+        """Let exactly these problems be due. Return the number of messages."""
+        self._cluster.wait(10)
+        due = {f"key{number}": Problem(f"s{number}", findings=[BROKEN], stage=stage) for number in problems}
+        changed = with_news(self._cluster.store, self._notifier, due, lambda key: key not in due, self._cluster.now)
+        for message in changed.queue:
+            self.incidents -= set(message.closes)
+            (self.incidents.discard if message.is_end else self.incidents.add)(message.key)
+        self._notifier = replace(changed, queue=())
+        return len(changed.queue)
+
+
+def test_incident_of_a_summary_lasts_until_its_last_problem_has_ended(cluster):
+    service = OnCall(cluster)
+    assert (service.check(range(12)), len(service.incidents)) == (1, 1)
+    assert (service.check([0]), len(service.incidents)) == (1, 1)
+    assert (service.check([]), service.incidents) == (1, set())
+
+
+def test_summary_closes_the_incidents_that_it_calls_resolved(cluster):
+    service = OnCall(cluster)
+    service.check(range(6))
+    assert (service.check(range(13)), len(service.incidents)) == (7, 13)
+    assert (service.check([0, 20]), len(service.incidents)) == (1, 2)
+    service.check([])
+    assert service.incidents == set()
+
+
+def test_no_incident_stays_open_after_its_problem_has_got_worse(cluster):
+    service = OnCall(cluster)
+    service.check(range(11))
+    service.check([0], stage=1)
+    service.check(range(11), stage=2)
+    assert len(service.incidents) == 1
+    service.check([])
+    assert service.incidents == set()
 
 
 @pytest.mark.parametrize("stage", ["", "post_start", "pre_stop"])

@@ -28,7 +28,7 @@ def sent(monkeypatch: pytest.MonkeyPatch) -> Sent:
 
 
 def run(url: str, **fields: object) -> bool:
-    usual = {"url": url, "title": "title", "body": "body", "is_end": False, "key": "k1", "reached": []}
+    usual = {"url": url, "title": "title", "body": "body", "is_end": False, "key": "k1", "closes": [], "reached": []}
     return apprise_process.run({**usual, **fields})
 
 
@@ -56,6 +56,20 @@ def test_all_clear_closes_the_alert_by_its_alias_and_a_test_opens_one(sent: Sent
     assert problem["alias"] == "k1"
     assert all_clear["url"] == f"{problem['url']}/k1/close?identifierType=alias"
     assert test["url"] == problem["url"]
+
+
+def test_further_incidents_are_closed_before_the_message(sent: Sent) -> None:
+    assert run("pagerduty://a@b", closes=["k2", "k3"])
+    events = [(item["dedup_key"], item["event_action"]) for item in sent]
+    assert events == [("k2", "resolve"), ("k3", "resolve"), ("k1", "trigger")]
+    assert run("opsgenie://token", closes=["k2"])
+    assert sent[3]["url"].endswith("/k2/close?identifierType=alias")
+
+
+@pytest.mark.parametrize("url", ["discord://1/token", "pagerduty://a@b?action=trigger", "splunk://a@b?entity_id=own"])
+def test_receiver_without_our_incidents_gets_only_the_message(sent: Sent, url: str) -> None:
+    assert run(url, closes=["k2", "k3"])
+    assert len(sent) == 1
 
 
 def test_long_text_is_cut_and_a_slow_receiver_gets_time_unless_the_url_differs(sent: Sent) -> None:

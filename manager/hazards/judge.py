@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable
 
-from manager.hazards import backups, migrations, nodes, quorum, services, stacks, unnamed, volumes, writers
+from manager.hazards import backups, managers, migrations, nodes, quorum, services, stacks, unnamed, volumes, writers
 from manager.hazards.proposal import Hazard, Proposal
 from manager.state.store import View
 
@@ -48,6 +48,7 @@ _RULES: tuple[Callable[[View, Proposal], Iterable[Hazard]], ...] = (
     quorum.hasty_updates,
     quorum.new_quorums,
     quorum.restores,
+    managers.transfers_without_spare_manager,
 )
 
 

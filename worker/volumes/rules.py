@@ -1,14 +1,16 @@
 """Decides what a node does with its volumes and their copies, and when a task may use a volume."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from enum import Enum
 from typing import NamedTuple
 
 from core.clock import SECOND, SETTLING_TIME
 from core.model import CopyKind, Task, TaskState, UnnamedVolume, VolumeClaim, VolumeHome
+from core.settings.stops import StopReason
 
 KEEP_TIME = 24 * 3600 * SECOND
 """How long a node keeps the source of a completed move, and an incomplete copy that no job uses."""
+_FOR_COPIES = (StopReason.VOLUME_MOVE, StopReason.VOLUME_RESTORE, StopReason.BACKUP)
 
 
 class Marker(NamedTuple):
@@ -104,6 +106,17 @@ def must_wait(task: Task, claim: VolumeClaim, other: Task | None) -> bool:
     if claim.is_shared:
         return False
     return other is None or not is_wanted(other) or (other.service_name, other.slot) == (task.service_name, task.slot)
+
+
+def stopped_for_copies(homes: Iterable[VolumeHome], tasks: Collection[Task]) -> list[str]:
+    """Return the names of the node's volumes whose newest task was stopped for a move, a restore or a backup."""
+    names = []
+    for home in homes:
+        users = [task for task in tasks if Marker.of(home) in map(Marker.of, task.volumes)]
+        newest = max(users, key=lambda task: task.meta.created_at, default=None)
+        if newest is not None and newest.stop_reason in _FOR_COPIES:
+            names.append(home.name)
+    return sorted(names)
 
 
 def is_significant_change(reported: int, measured: int) -> bool:

@@ -22,7 +22,7 @@ from pyswarm.cli.volume.calls import (
     volume_argument,
 )
 from pyswarm.cli.volume.progress import backup_report, transfer_report
-from pyswarm.cli.volume.waiting import wait_for_volume
+from pyswarm.cli.volume.waiting import wait_for_transfer, wait_for_volume
 from pyswarm.cli.waiting import pass_waiting_client
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.statuses import with_statuses
@@ -66,7 +66,7 @@ def move(client: Client, name: str, node: str, cancel: bool, force: bool, detach
     source, destination = (before or started)["Hostname"], started["Transfer"]["Hostname"]
     print_text(f"Moving {name} from {source} to {destination}")
     if not detach:
-        wait_for_volume(client, name, partial(transfer_report, started))
+        wait_for_transfer(client, name, partial(transfer_report, started))
         print_text(f"{name} is now on {destination}. The old copy on {source} is deleted after 24 hours.")
 
 
@@ -191,10 +191,10 @@ def _not_completed(client: Client, names: Sequence[str]) -> list[str]:
 def _wait_for_restore(client: Client, started: api.Volume) -> list[str]:
     """Wait until all volumes of the restore have their data, and return their names."""
     try:
-        wait_for_volume(client, started["Name"], partial(_announcing_partners, started))
+        wait_for_transfer(client, started["Name"], partial(_announcing_partners, started))
         partners = [volume["Name"] for volume in _members(client, started) if volume["Name"] != started["Name"]]
         for partner in partners:
-            wait_for_volume(client, partner, partial(transfer_report, {**started, "Name": partner}))
+            wait_for_transfer(client, partner, partial(transfer_report, {**started, "Name": partner}))
     except click.ClickException:
         for volume in _members(client, started):
             _dismiss_failure(client, volume)

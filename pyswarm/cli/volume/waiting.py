@@ -20,6 +20,10 @@ from pyswarm.client.volumes import VOLUMES
 from pyswarm.common import api
 
 _CONTINUES = "The operation continues in the cluster. Check it with `pyswarm volume ls`."
+_MAY_BE_STOPPED = (
+    "If the volume's tasks have stopped already, they stay stopped until the managers have a leader again. "
+    "`pyswarm info` on the volume's node shows this. No data is lost."
+)
 _RUNS: dict[str, Literal["ClusterBackup", "Check"]] = {"backup": "ClusterBackup", "check": "Check"}
 
 
@@ -28,10 +32,15 @@ def wait_for_volume(client: Client, name: str, report_on: Callable[[api.Volume |
     wait_for_reports(lambda: report_on(find_volume(client, name)))
 
 
+def wait_for_transfer(client: Client, name: str, report_on: Callable[[api.Volume | None], Report]) -> None:
+    """Like `wait_for_volume`, for a move or restore."""
+    wait_for_reports(lambda: report_on(find_volume(client, name)), _MAY_BE_STOPPED)
+
+
 def wait_for_drain(client: Client, volumes: Sequence[api.Volume]) -> None:
     """Wait until the volumes of a drained node have moved. `volumes` were read before the drain."""
     progress = DrainProgress(volumes, _repeat_failed_moves(client, volumes))
-    wait_for_reports(lambda: progress.report({volume["Name"]: volume for volume in client.get(VOLUMES)}))
+    wait_for_reports(lambda: progress.report({item["Name"]: item for item in client.get(VOLUMES)}), _MAY_BE_STOPPED)
 
 
 def run_on_target(client: Client, reference: str, action: Literal["backup", "check"]) -> None:
@@ -65,17 +74,22 @@ def _repeat_failed_moves(client: Client, volumes: Sequence[api.Volume]) -> dict[
     return refusals
 
 
-def wait_for_reports(poll: Callable[[], Report]) -> None:
+def wait_for_reports(poll: Callable[[], Report], outage_note: str = "") -> None:
     """Show the reports that `poll` returns until one is `done`. Raise click.ClickException for one with an error.
 
     An interrupt ends the command, but not the operation. The exit code is then not 0, so that a script does not go on
-    as if the data were copied.
+    as if the data were copied. `outage_note` says what it means if the daemon or the leader stays away.
     """
+
+    def warn(reason: str) -> None:
+        Console().warn(f"{reason}\n{outage_note}".strip())
+
+    advice = f"{outage_note}\n{_CONTINUES}".strip()
     show = Console().start_progress()
     rates = Rates()
     try:
         while True:
-            report = across_restarts(poll, _CONTINUES, Console().warn)
+            report = across_restarts(poll, advice, warn)
             show(rates.added(report.lines, time.monotonic()))
             if report.error:
                 raise click.ClickException(report.error)

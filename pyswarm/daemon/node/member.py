@@ -266,7 +266,8 @@ class Member:
     def warnings(self) -> tuple[str, ...]:
         """Warnings for the user: an unfinished join, no leader, faults, and problems of ports, networks and sockets."""
         outage = self.join_progress or ("" if self.error else self._agent.outage)
-        connection = (outage,) if outage else ()
+        tasks = [manager.task for manager in self._agent.tasks]
+        connection = (outage, *self.volumes.warnings_without_leader(tasks)) if outage else ()
         unserved = (error.message for error in self._ports.unserved)
         problems = (report.message for report in self._networks.problems)
         networks = (*problems, *self._networks.errors, *self.attachments.warnings)

@@ -2,7 +2,7 @@
 
 import asyncio
 import shutil
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import AbstractAsyncContextManager
 
 from core.clock import WallClock
@@ -22,6 +22,7 @@ from worker.volumes.mirror import Mirrors
 from worker.volumes.mount_points import MountPoints
 from worker.volumes.reconciler import Send, VolumeReconciler
 from worker.volumes.removal import Removal
+from worker.volumes.rules import stopped_for_copies
 from worker.volumes.storage import LocalStorage
 from worker.volumes.transfers import Transfers
 
@@ -72,6 +73,14 @@ class VolumeServices:
         volumes = [home.name for home in self._orders.homes if home.is_home and home.has_data]
         folders = [item.path for item in self._orders.paths if item.is_home and item.data and not item.data.is_network]
         return (*sorted(volumes), *sorted(folders))
+
+    def warnings_without_leader(self, tasks: Collection[Task]) -> list[str]:
+        """Return a warning for each volume whose task only a leader can start again. `tasks` are the node's."""
+        return [
+            f"the task of volume {name} was stopped for a move, a restore or a backup. Only a leader can start it "
+            "again: bring the managers back. The data on this node is unchanged"
+            for name in stopped_for_copies(self._orders.homes, tasks)
+        ]
 
     def offer(self, orders: VolumeOrders, send: Send) -> None:
         self._orders = orders

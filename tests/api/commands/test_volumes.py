@@ -9,9 +9,13 @@ from dataclasses import replace
 import pytest
 
 from core.clock import SECOND
-from core.errors import Unavailable
+from core.errors import NoQuorum, Unavailable
 from core.model import BackupSnapshot, CopyKind, LocalVolume, NodeState, TaskState, Volume, VolumeCopy
 from core.settings.volumes import MOVE_ON_DRAIN, PLACEMENT, STANDBY
+from pyswarm.cli.volume.waiting import wait_for_transfer
+from pyswarm.client.connection import Client
+from pyswarm.client.errors import OperationFailed
+from pyswarm.client.progress.report import Report
 from tests.support.commands.docker_cli import Result
 from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.memory.memory_cluster import START, MemoryCluster, make_native
@@ -158,6 +162,15 @@ async def test_move_shows_a_bar_survives_a_lost_leader_and_continues_after_an_in
     assert nodes.volume.transfer.is_active
     await pyswarm("volume", "move", "shop_data", "--cancel")
     assert not nodes.volume.transfer.is_active
+
+
+async def test_move_says_what_a_lost_quorum_means_for_its_tasks(pyswarm, nodes, socket_path):
+    await pyswarm("volume", "move", "--detach", "shop_data")
+    nodes.cluster.error = NoQuorum(1, 3)
+    client = Client(f"unix://{socket_path}")
+    client.wait_through_outages(print, 0)
+    with pytest.raises(OperationFailed, match=r"(?s)lost its quorum.*they stay stopped until the managers"):
+        await asyncio.to_thread(wait_for_transfer, client, "shop_data", lambda _: Report())
 
 
 async def test_restore_says_that_a_completed_migration_does_not_run_again(pyswarm, nodes, cluster):

@@ -99,6 +99,27 @@ def test_move_keeps_attributes_and_writes_between_the_rounds(on_disk: bool) -> N
         assert describe(data_folder(target, NAME)) == files
 
 
+def test_source_names_the_stopped_task_without_a_leader_and_the_move_then_continues() -> None:
+    wait_at_stop = "trap 'touch /data/stopping' TERM; while :; do sleep 9999 & wait; done"
+    with new_hosts(1, 1) as cluster:
+        cluster.form()
+        manager, source = cluster.host("m1"), cluster.host("w1")
+        flags = ("--name", "app", "--mount", f"source={NAME},target=/data", "--stop-grace-period", "5m", *HOST_NETWORK)
+        cluster.pyswarm("m1", "node", "update", "--availability", "pause", "m1")
+        cluster.pyswarm("m1", "service", "create", *flags, "busybox", "sh", "-c", wait_at_stop)
+        cluster.pyswarm("m1", "node", "update", "--availability", "active", "m1")
+        start_move(cluster, manager)
+        wait_for("the task stops", (data_folder(source, NAME) / "stopping").exists)
+        cluster.stop_daemon("m1")
+        source.run("docker", "kill", *cluster.containers("w1"))
+        warning = f"the task of volume {NAME} was stopped for a move"
+        wait_for("the source says so", lambda: warning in cluster.pyswarm("w1", "info", check=False), timeout=120)
+        cluster.start_daemons("m1")
+        assert wait_for_end(cluster, NAME)["Hostname"] == "m1"
+        wait_for("the task runs on the target", lambda: cluster.containers("m1"))
+        assert warning not in cluster.pyswarm("w1", "info", check=False)
+
+
 def test_move_works_after_an_update_without_published_ports(tmp_path: Path) -> None:
     source = unpack(RELEASE_0_2, tmp_path)  # its relay knows no connections for bulk data
     with new_hosts(1, 1) as cluster:

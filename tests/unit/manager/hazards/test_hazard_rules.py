@@ -11,11 +11,15 @@ from core.model import (
     HostPathSpec,
     Mount,
     MountType,
+    NodeState,
     Placement,
     Release,
     ReleaseOptions,
+    Role,
     ServiceMode,
     TaskState,
+    VolumeAction,
+    VolumeCommand,
     VolumeOptions,
 )
 from core.model.releases import Origin
@@ -243,3 +247,24 @@ def test_scaling_a_crashing_service_to_0_warns_of_its_logs(cluster):
     (task,) = cluster.store.tasks()
     cluster.report(task.id, TaskState.FAILED)
     assert "deletes the logs" in str(judge(cluster, "stopped", replace(spec, replicas=0)))
+
+
+def test_move_gets_a_warning_while_the_managers_can_lose_no_further_one(cluster):
+    cluster.deploy(service("db", mount(placement="move")))
+    for name in "abc":
+        cluster.change_node(name, role=Role.MANAGER)
+    home = cluster.node(cluster.volume().node_id)
+    changes = (
+        {"volume_commands": [VolumeCommand(VolumeAction.MOVE, "data")]},
+        {"volume_commands": [VolumeCommand(VolumeAction.RESTORE, "data")]},
+        {"updated_node": replace(home, spec=replace(home.spec, availability=Availability.DRAIN))},
+        {"volume_commands": [VolumeCommand(VolumeAction.RESTORE, "data", new_name="trial")]},
+    )
+
+    def warned() -> list[bool]:
+        found = (judge(cluster, "stopped", **change) for change in changes)
+        return [any("only 2 of 3 managers are up" in hazard.message for hazard in hazards) for hazards in found]
+
+    assert warned() == [False] * 4
+    cluster.set_state(cluster.other_node(), NodeState.DOWN)
+    assert warned() == [True, True, True, False]

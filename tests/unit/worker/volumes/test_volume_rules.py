@@ -4,7 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from core.model import CopyKind, TaskState, VolumeClaim, VolumeHome
+from core.model import CopyKind, Meta, Task, TaskState, VolumeClaim, VolumeHome
+from core.settings.stops import StopReason
 from tests.support.data.tasks import make_task
 from worker.volumes.rules import (
     KEEP_TIME,
@@ -16,6 +17,7 @@ from worker.volumes.rules import (
     is_significant_change,
     must_wait,
     next_step,
+    stopped_for_copies,
 )
 
 NEW = VolumeHome("v", "data", generation=2, is_home=True)
@@ -132,3 +134,13 @@ def test_copy_outlasts_a_start_with_a_wrong_clock(error, hours):
 
 def test_copy_that_expired_while_the_node_was_off_is_deleted_after_an_hour():
     assert _hours_kept({}, age=7 * DAY) == 1
+
+
+def test_volume_counts_as_stopped_for_a_copy_until_it_has_a_new_task_or_generation():
+    claims = (VolumeClaim("v", "data", 2),)
+    stopped = Task("old", meta=Meta(created_at=1), volumes=claims, stop_reason=StopReason.VOLUME_MOVE)
+    successor = Task("new", meta=Meta(created_at=2), volumes=claims)
+    assert stopped_for_copies([INSTALLED], [stopped]) == ["data"]
+    assert stopped_for_copies([INSTALLED], [successor, stopped]) == []
+    assert stopped_for_copies([INSTALLED], [replace(stopped, stop_reason=StopReason.SCALED_DOWN)]) == []
+    assert stopped_for_copies([replace(ELSEWHERE, generation=3)], [stopped]) == []

@@ -41,7 +41,7 @@ from manager.state.store import Event, EventKind, Transaction, View
 from manager.state.store.level import level_of
 from manager.state.worklist import Timers, Worklist
 from manager.stops.gate import stop
-from manager.storage.volumes import backup_checks, homes, recovery, reported_partners, runs, transfers
+from manager.storage.volumes import backup_checks, homes, recovery, reported_partners, runs, standby_copies, transfers
 from manager.storage.volumes.orders import volumes_of_node
 from manager.storage.volumes.placement import claim_on, store_found, with_owner
 
@@ -197,6 +197,7 @@ class VolumeKeeper:
         changed, backup_time = runs.with_backups(tx, changed, self._ids, now)
         changed, check_time = backup_checks.with_check(tx, changed, self._ids, now)
         changed, standby_time = runs.with_standby(tx, changed, self._ids, now)
+        changed = standby_copies.without_outdated(tx, changed, self._ids)
         if changed.backup.run_id:
             changed = self._stop_for_backup(tx, changed, now)
             backup_time = now + transfers.RECHECK if changed.backup.waits_for else backup_time

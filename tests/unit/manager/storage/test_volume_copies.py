@@ -255,6 +255,33 @@ def test_standby_copy_is_promoted_by_hand(cluster):
         cluster.command(VolumeAction.RESTORE, snapshot="standby", node_is_off=True)
 
 
+def test_copy_on_a_former_standby_node_is_deleted_once_the_new_one_has_a_copy(cluster):
+    cluster.deploy(using(mount(standby="30s")))
+    former = copy_to_standby(cluster)
+    cluster.set_availability(former, Availability.DRAIN)
+    cluster.wait(31)
+    assert cluster.volume().standby.place != former
+    assert not cluster.jobs(Job.REMOVE)
+    copy_to_standby(cluster)
+    assert [(node_id, job.copy_id) for node_id, job in cluster.jobs(Job.REMOVE)] == [(former, "standby")]
+    cluster.report_volumes(former, copies=())
+    cluster.respond(Job.REMOVE)
+    assert (cluster.jobs(), cluster.volume().removals) == ([], ())
+
+
+def test_former_standby_node_that_returns_keeps_its_copy_while_the_new_one_is_down(cluster):
+    cluster.deploy(using(mount(standby="1h")))
+    former = copy_to_standby(cluster)
+    cluster.set_state(former, NodeState.DOWN)
+    cluster.wait(3601)
+    present = copy_to_standby(cluster)
+    cluster.set_state(present, NodeState.DOWN)
+    cluster.set_state(former, NodeState.READY)
+    assert not cluster.jobs(Job.REMOVE)
+    cluster.set_state(present, NodeState.READY)
+    assert [node_id for node_id, _ in cluster.jobs(Job.REMOVE)] == [former]
+
+
 def test_advice_on_a_lost_home_names_the_copy_that_a_move_left(cluster):
     db = cluster.deploy(using(mount()))
     home = cluster.volume().node_id

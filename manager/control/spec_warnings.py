@@ -38,12 +38,14 @@ def address_warnings(view: View, spec: ServiceSpec) -> Iterator[str]:
 
 
 def bypass_warnings(spec: ServiceSpec) -> Iterator[str]:
-    """Yield a warning for each port that is published to other hosts, although its route has `allow`."""
-    limited = {route.port: route for route in settings_of(spec).routes if route.allow}
+    """Yield a warning for each port that is published to other hosts, although its route has `allow` or `password`."""
+    limited = {route.port: route for route in settings_of(spec).routes if route.allow or route.password}
     ports = (port for port in (spec.endpoint.ports if spec.endpoint else ()) if port.protocol is Protocol.TCP)
     for target in sorted(limited.keys() & {port.target_port for port in ports if not is_loopback(port.host_ip)}):
+        route = limited[target]
+        key = "allow" if route.allow else "password"
         yield (
-            f"{spec.name} publishes its port {target}, where `allow` of the route {limited[target].key} does not "
+            f"{spec.name} publishes its port {target}, where `{key}` of the route {route.key} does not "
             "apply, so any client can connect: stop publishing the port, which the route does not need"
         )
 

@@ -210,6 +210,12 @@ async def test_published_port_that_bypasses_allow_gets_a_warning(pyswarm: Pyswar
     assert (await pyswarm("route", "ls")).lines[1].endswith(" 10.0.0.0/8")
 
 
+async def test_published_port_that_bypasses_a_password_is_reported(pyswarm: PyswarmCli, cluster: MemoryCluster) -> None:
+    await pyswarm("secret", "create", "users", "-", stdin=f"ana:{BCRYPT}")
+    created = await pyswarm(*CREATE, "--name=web", "--route=host=a.test,password=users", "-p=8000:80", "nginx")
+    assert "web publishes its port 80, where `password` of the route a.test/ does not apply" in created.stderr
+
+
 async def test_secret_of_a_password_must_exist_stay_and_be_valid(pyswarm: PyswarmCli, cluster: MemoryCluster) -> None:
     create = (*CREATE, "--name=web", "--route=host=a.test,port=80,password=users", "nginx")
     assert "htpasswd -nB USER | pyswarm secret create users -" in (await pyswarm.run(*create)).stderr

@@ -14,6 +14,7 @@ _RULES: tuple[Callable[[View, Proposal], Iterable[Hazard]], ...] = (
     stacks.left_over_services,
     writers.second_writers,
     writers.more_replicas,
+    writers.canaries_on_folders,
     services.mount_settings,
     services.hidden_data,
     services.renamed_with_volumes,

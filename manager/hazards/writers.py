@@ -8,6 +8,7 @@ from core.errors import FailedPrecondition
 from core.model import Service, ServiceMode, ServiceSpec, Volume
 from core.settings.hazards import SHARE_DATA, HazardCode
 from core.settings.labels import IMAGE
+from core.settings.service import settings_of as service_settings
 from core.settings.volumes import Sharing, settings_of
 from manager.hazards.databases import holds_database
 from manager.hazards.proposal import Hazard, Proposal, service_changes
@@ -145,6 +146,25 @@ def more_replicas(view: View, proposal: Proposal) -> Iterator[Hazard]:
         for mount in written_data(view, new):
             if not (mount.is_per_slot or mount.allows_writers or mount in databases):
                 yield _several_replicas(new, mount)
+
+
+def canaries_on_folders(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    """Yield a hazard for each folder that old and new tasks of a canary write. For a volume, the spec is refused."""
+    for old, new in service_changes(view, proposal):
+        if not _has_canary(new) or (old is not None and _has_canary(old) and old.spec.task == new.spec.task):
+            continue
+        for mount in data_mounts(view, new):
+            if mount.writes and not (mount.is_volume or mount.allows_writers):
+                yield Hazard(
+                    HazardCode.SECOND_WRITER,
+                    f"during a canary update of {new.spec.name}, old and new tasks both write to {mount}. Two copies "
+                    "of a database damage its data: add `:ro`, or leave out the canary",
+                    service=new.spec.name,
+                )
+
+
+def _has_canary(service: Service) -> bool:
+    return service_settings(service.spec).canary is not None
 
 
 def _several_replicas(service: Service, mount: DataMount, refusal: str = "") -> Hazard:

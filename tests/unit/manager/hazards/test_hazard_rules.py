@@ -23,9 +23,11 @@ from core.model import (
     VolumeOptions,
 )
 from core.model.releases import Origin
+from core.model.routes import Route
 from core.settings.labels import STACK
 from core.settings.paths import SHARED
 from core.settings.releases import State
+from core.settings.routes import route_labels
 from manager.hazards.judge import hazards_of
 from manager.hazards.proposal import Deployment, Proposal
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
@@ -268,3 +270,18 @@ def test_move_gets_a_warning_while_the_managers_can_lose_no_further_one(cluster)
     assert warned() == [False] * 4
     cluster.set_state(cluster.other_node(), NodeState.DOWN)
     assert warned() == [True, True, True, False]
+
+
+def test_canary_on_a_writable_folder_gets_a_warning_with_each_new_task_spec(cluster):
+    def with_canary(spec, **labels):
+        routes = route_labels([Route("a.test", port=80)])
+        return replace(spec, labels={**spec.labels, **routes, "pyswarm.canary.steps": "10", **labels})
+
+    web = with_canary(service("web", FOLDER))
+    (hazard,) = judge(cluster, "second-writer", web)
+    assert "old and new tasks both write to folder /srv/data" in hazard.message
+    assert not judge(cluster, "second-writer", with_canary(service("web", replace(FOLDER, read_only=True))))
+    assert not judge(cluster, "second-writer", with_canary(web, **{SHARED: "/data"}))
+    cluster.deploy(web)
+    assert not judge(cluster, "second-writer", web)
+    assert verdict(judge(cluster, "second-writer", with_canary(service("web", FOLDER, image="next")))) == "warned"

@@ -22,6 +22,8 @@ class Software(NamedTuple):
     user_id: int = 0
     setup_ports: tuple[int, ...] = ()
     """Like `early_ports`, but other programs serve their clients on these, so they count only for its images."""
+    needs_hostname: bool = False
+    """Whether it files its data under its host name, and starts empty under another one."""
 
 
 STORES = (
@@ -50,7 +52,7 @@ STORES = (
     Software("InfluxDB", images=("influxdb",), setup_ports=(9999,)),
     Software("Redis", (6379,), ("redis", "valkey", "keydb")),
     Software("Memcached", (11211,), ("memcached",)),
-    Software("RabbitMQ", (5672,), ("rabbitmq",), early_ports=(4369, 25672, 15672, 15692)),
+    Software("RabbitMQ", (5672,), ("rabbitmq",), early_ports=(4369, 25672, 15672, 15692), needs_hostname=True),
     Software("Kafka", (9092,), ("kafka", "cp-kafka")),
     Software("ZooKeeper", (2181,), ("zookeeper",)),
     Software("NATS", (4222,), ("nats",)),

@@ -1,11 +1,13 @@
 """Describes what needs attention about volumes, and what a change means for them. Each text has its remedy."""
 
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import NamedTuple
 
 from core.clock import SECOND
 from core.docker.project_files import CONTENT_LABEL
+from core.known_software import software_of
 from core.levels import LEVEL_0_3
 from core.model import (
     CopyKind,
@@ -47,6 +49,7 @@ from manager.storage.volumes.transfers import CANCELLED, FAILURE_SHOWN
 _OTHER_CLUSTER_SHOWN = 48 * 3600 * SECOND
 LONG_PAUSE = 5 * SECOND
 """A longer pause (ns) of a backup or standby copy is a problem, because clients begin to time out."""
+_CONTAINER_ID = re.compile("[0-9a-f]{12}")
 _MOST = 20
 """The maximum number of texts about one service."""
 
@@ -101,6 +104,7 @@ def _of_data(view: View, volume: Volume, now: int) -> Iterator[str]:
                 "target that other nodes can read, such as S3, SFTP or a network filesystem that they mount"
             )
         yield from _of_shared_repository(volume, now)
+        yield from _on_missing_hostname(view, volume)
     if settings.standby is not None:
         yield from of_runs(f"the standby copy of volume {name}", volume.standby, settings.standby, now)
     yield from _on_long_pauses(volume)
@@ -115,6 +119,20 @@ def _of_shared_repository(volume: Volume, now: int) -> Iterator[str]:
         yield (
             f"another cluster also backs up a volume {volume.spec.name} to {volume.backup.place}, and can read this "
             "one's backups. Give each cluster its own URL; this warning ends two days later"
+        )
+
+
+def _on_missing_hostname(view: View, volume: Volume) -> Iterator[str]:
+    """Report data that needs a host name from a container's id. Another cluster would choose another name."""
+    service, hostname = view.service_by_name(volume.service_name), volume.task_hostname
+    if service is None or service.spec.task.container.hostname or not _CONTAINER_ID.fullmatch(hostname):
+        return
+    software = software_of(service.spec.task.container.image)
+    if software is not None and software.needs_hostname:
+        yield (
+            f"the backups of volume {volume.spec.name} lack the host name under which {software.name} files its data, "
+            f"so it would start empty after a restore in another cluster. Give {service.spec.name} "
+            f"`hostname: {hostname}`"
         )
 
 

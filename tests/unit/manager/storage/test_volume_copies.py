@@ -148,6 +148,23 @@ def test_backups_follow_their_schedule_and_failures_show(cluster):
     assert cluster.problems(db) == ""
 
 
+@pytest.mark.parametrize(
+    ("image", "kept", "given", "is_reported"),
+    [
+        ("rabbitmq:4", "0123456789ab", "", True),
+        ("rabbitmq:4", "0123456789ab", "0123456789ab", False),
+        ("rabbitmq:4", "db-1", "", False),
+        ("postgres:17", "0123456789ab", "", False),
+    ],
+)
+def test_backup_that_needs_a_container_id_as_host_name_is_a_problem(cluster, image, kept, given, is_reported):
+    spec = using(mount(backup="offsite"))
+    container = replace(spec.task.container, image=image, hostname=given)
+    db = cluster.deploy(replace(spec, task=replace(spec.task, container=container)))
+    cluster.write(lambda tx: tx.change(cluster.volume(), task_hostname=kept))
+    assert (f"Give db `hostname: {kept}`" in cluster.problems(db)) is is_reported
+
+
 def test_backup_to_an_unknown_target_fails(cluster):
     db = cluster.deploy(using(mount(backup="elsewhere")))
     assert "the backup target elsewhere does not exist" in cluster.problems(db)

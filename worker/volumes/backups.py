@@ -232,7 +232,7 @@ class Backups:
     async def _run_before(self, name: str, command: str) -> None:
         """Run the command in a task's container. Prefer a service that has the command on its mount."""
         containers = await self._storage.containers(name)
-        await self._pauses.wait_for_start(containers)
+        await self._pauses.wait_for_health_checks(containers)
         tasks = [container for container in await self._pauses.running(containers) if container.is_task]
         if not tasks:
             raise VolumeError(f"no task runs with the volume, so {volumes.BACKUP_BEFORE} cannot run: start the service")

@@ -89,8 +89,8 @@ class Pauses(Protocol):
         """Return those of the containers with these ids that run or are paused."""
         ...
 
-    async def wait_for_start(self, containers: Collection[str]) -> None:
-        """Wait until a pause cannot make a container unhealthy that is still in the start period of its check."""
+    async def wait_for_health_checks(self, containers: Collection[str]) -> None:
+        """Wait until a pause can neither end the start period of a health check, nor hide a failing one."""
         ...
 
     def paused(self, containers: Collection[str], seconds: float) -> AbstractAsyncContextManager[None]:

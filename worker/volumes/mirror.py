@@ -91,7 +91,7 @@ class Mirrors:
                 cleanup.push_async_callback(self._delete, jobs)
             try:
                 with engine_errors():
-                    await self._pauses.wait_for_start(await self._containers(members))
+                    await self._pauses.wait_for_health_checks(await self._containers(members))
                     at = await (_clone if has_reflinks else _synchronize)(mirrors, quiesce(members))
             except (local_copy.DiskTooFull, rsync.NoSpace) as error:
                 await self._delete(jobs)

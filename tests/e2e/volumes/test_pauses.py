@@ -145,6 +145,18 @@ async def test_pause_is_no_failed_health_check(engine, pausing):
         await restarted.worker.remove_everything()
 
 
+@pytest.mark.nightly
+async def test_frequent_pauses_do_not_hide_a_failing_health_check(engine, node, pausing):
+    task = make_task(*SLEEP, health_check=HealthCheck(("CMD-SHELL", "[ ! -e /broken ]"), 5 * SECOND, retries=100))
+    container = (await node.run(task)).container.container_id
+    await pausing.execute(container, ("touch", "/broken"))
+    async with asyncio.timeout(120):
+        while state(engine, container)["Health"]["FailingStreak"] < 2:
+            await pausing.wait_for_health_checks([container])
+            async with pausing.paused([container], 600):
+                pass
+
+
 async def test_command_gives_its_exit_code_and_its_errors(pausing, container):
     assert await pausing.execute(container, ("sh", "-c", "echo rows; echo no table >&2; exit 3")) == (3, "no table")
     code, errors = await pausing.execute(container, ("nonsense",))

@@ -74,6 +74,17 @@ def is_in_start_period(details: Mapping[str, Any], now: float) -> bool:
     return now < datetime.fromisoformat(state["StartedAt"]).timestamp() + period / SECOND
 
 
+def is_check_overdue(details: Mapping[str, Any], interval: int, now: float) -> bool:
+    """Return whether the engine has not checked the inspected container for an `interval` (ns) before `now` (s).
+
+    The engine begins the interval anew after each pause, so more frequent pauses keep the check from running.
+    """
+    state = details["State"]
+    log = (state.get("Health") or {}).get("Log") or ()
+    last = log[-1]["End"] if log else state["StartedAt"]
+    return now > datetime.fromisoformat(last).timestamp() + interval / SECOND
+
+
 def parse_health(name: str) -> Health:
     """Return the health with this name, or STARTING for any other name.
 

@@ -3,18 +3,21 @@
 import asyncio
 import sys
 import time
-from collections.abc import AsyncIterator, Collection, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from http import HTTPStatus
 from pathlib import Path
 
+from core.clock import SECOND
 from core.files import make_private_folder
 from core.logs import logger
+from core.model import HealthCheck, TaskSpec
 from worker.engine.calls import Engine, Object, ignoring
 from worker.executor.docker import pause_guard
 from worker.executor.docker.execs import DockerExecs
-from worker.executor.docker.health import is_in_start_period
+from worker.executor.docker.health import is_check_overdue, is_in_start_period
 from worker.executor.execs import execute
+from worker.executor.health_checks import command_of, effective_check
 from worker.executor.labels import TASK_LABEL
 from worker.programs import Program, started
 from worker.task_errors import TaskError
@@ -38,12 +41,29 @@ class DockerPauses:
     async def running(self, containers: Collection[str]) -> Sequence[RunningContainer]:
         return [_running_container(details) for details in await self._inspect_running(containers)]
 
-    async def wait_for_start(self, containers: Collection[str]) -> None:
-        """Wait until no container is in the start period of its health check, because a pause ends this period."""
-        while True:
-            if not any(is_in_start_period(found, time.time()) for found in await self._inspect_running(containers)):
-                return
+    async def wait_for_health_checks(self, containers: Collection[str]) -> None:
+        """Wait for the end of the start periods, which a pause would cut short, and for overdue checks that fail.
+
+        Only the engine's own runs make a container unhealthy. While a check passes, the pause need not wait for them.
+        """
+        await self._wait_while(containers, lambda details: is_in_start_period(details, time.time()))
+        overdue = filter(_is_overdue, await self._inspect_running(containers))
+        failing = [details["Id"] for details in overdue if not await self._passes_check(details)]
+        await self._wait_while(failing, _is_overdue)
+
+    async def _wait_while(self, containers: Collection[str], condition: Callable[[Object], bool]) -> None:
+        while any(map(condition, await self._inspect_running(containers))):  # noqa: ASYNC110
             await asyncio.sleep(1)
+
+    async def _passes_check(self, details: Object) -> bool:
+        check = _check_of(details)
+        assert check is not None
+        try:
+            async with asyncio.timeout(check.timeout / SECOND):
+                code, _ = await self.execute(details["Id"], command_of(check, details["Config"]))
+        except (TimeoutError, TaskError):
+            return False
+        return code == 0
 
     @asynccontextmanager
     async def paused(self, containers: Collection[str], seconds: float) -> AsyncIterator[None]:
@@ -95,6 +115,17 @@ class DockerPauses:
             async with self._guard((), 0) as guard:
                 await guard.stdout.read()
         return not any(self._records.glob("*"))
+
+
+def _check_of(details: Object) -> HealthCheck | None:
+    return effective_check(TaskSpec(), details["Config"])
+
+
+def _is_overdue(details: Object) -> bool:
+    check = _check_of(details)
+    if check is None or details["State"]["Paused"]:
+        return False
+    return is_check_overdue(details, check.interval, time.time())
 
 
 def _running_container(details: Object) -> RunningContainer:

@@ -44,8 +44,8 @@ class NativePauses:
     async def running(self, containers: Collection[str]) -> Sequence[RunningContainer]:
         return [_running_container(container) for container in await self._running(containers)]
 
-    async def wait_for_start(self, containers: Collection[str]) -> None:
-        """Wait as with Docker, so that a backup's command finds the program ready."""
+    async def wait_for_health_checks(self, containers: Collection[str]) -> None:
+        """Wait for the start periods, so that a backup's command finds the program ready. No pause delays a check."""
         while any(map(_is_starting, await self._running(containers))):  # noqa: ASYNC110
             await asyncio.sleep(1)
 

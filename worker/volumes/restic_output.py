@@ -62,7 +62,7 @@ class Fault(Enum):
 _ADVICE = {
     Fault.PASSWORD: "the password does not fit the repository: put its password into the target's secret",
     Fault.LOCKED: "another restic process has locked the repository: try again. The lock of a node that has crashed "
-    "expires after 30 minutes",
+    "expires after 30 minutes; if that node is off, `restic unlock --remove-all` removes it now",
     Fault.FULL: "a disk is full: free space, or lower `keep`",
     Fault.SSH_LOGIN: "ssh cannot log in: check the server, and put SSH_KEY and SSH_KNOWN_HOSTS into the target's "
     "secret, or let root on each node log in with a key and without a question",

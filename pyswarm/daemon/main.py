@@ -43,6 +43,7 @@ _LATE_MODULES = (
     "manager.server.manager",
     "pyswarm.daemon.leader.backups",
     "pyswarm.daemon.leader.notifications",
+    "pyswarm.daemon.leader.disk_alarm",
     "pyswarm.daemon.usage_history.recorder",
     "pyswarm.daemon.api.endpoints",
     "pyswarm.daemon.access.process",

@@ -86,6 +86,8 @@ class LocalNode:
     """The result of the probes of the UDP port; None without networks."""
     homes: tuple[str, ...] = ()
     """The volumes and folders whose data is on this node."""
+    disk_hang: str = ""
+    """The report about a disk of this node that hangs now."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -41,7 +41,7 @@ class TeamNode(AdminNodeCalls):
         return await self._node.stored_backups(shared.id, name)
 
     def status(self) -> LocalNode:
-        return replace(self._node.status(), error="", warnings=(), data_path=None, homes=())
+        return replace(self._node.status(), error="", warnings=(), data_path=None, homes=(), disk_hang="")
 
     def networks(self) -> tuple[()]:
         return ()

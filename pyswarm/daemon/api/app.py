@@ -4,9 +4,9 @@ import asyncio
 from collections.abc import Collection
 
 from aiohttp import web
-from aiohttp.typedefs import Handler
+from aiohttp.typedefs import Handler, Middleware
 
-from core.errors import PyswarmError
+from core.errors import DeadlineExceeded, PyswarmError, Unavailable, UnknownOutcome
 from core.late_imports import import_late
 from core.logs import logger
 from pyswarm.common.http import json_response
@@ -109,7 +109,7 @@ def _cacheable_objects(node: NodeApi) -> int:
 
 
 def application(node: NodeApi, engine: EngineVersion, dispatcher: Dispatcher) -> web.Application:
-    app = web.Application(middlewares=[audited(node), show_errors], client_max_size=MAX_BODY)
+    app = web.Application(middlewares=[audited(node), show_errors, _naming_hung_disk(node)], client_max_size=MAX_BODY)
     app[ENGINE_VERSION] = engine
     app[JSON_CACHE] = JsonCache(lambda: _cacheable_objects(node))
     app.router.add_route("*", "/{path:(?s:.*)}", dispatcher.handle)
@@ -140,6 +140,24 @@ async def show_errors(request: web.Request, handler: Handler) -> web.StreamRespo
     except Exception:
         log.exception("request failed", method=request.method, path=request.path)
         return json_response({"message": "internal error: see the daemon's log"}, 500)
+
+
+def _naming_hung_disk(node: NodeApi) -> Middleware:
+    """Return a middleware that adds a hung disk to the errors that it can cause. No finding can be stored then."""
+
+    @web.middleware
+    async def middleware(request: web.Request, handler: Handler) -> web.StreamResponse:
+        try:
+            return await handler(request)
+        except (ApiError, PyswarmError) as error:
+            refusal = error if isinstance(error, ApiError) else api_error(error)
+            is_outage = isinstance(refusal.origin, Unavailable | DeadlineExceeded | UnknownOutcome)
+            if not (is_outage and node.status().disk_hang):
+                raise
+            message = f"{refusal.message}\nA disk of this node hangs: `pyswarm info` there names it."
+            raise ApiError(refusal.status, message, refusal.origin) from error
+
+    return middleware
 
 
 def _http_message(request: web.Request, error: web.HTTPException) -> str:

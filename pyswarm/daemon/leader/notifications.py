@@ -3,6 +3,7 @@
 import asyncio
 import os
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -10,7 +11,7 @@ from random import Random
 
 from core.backoff import Backoff
 from core.errors import NotFound
-from core.model import Notification, Notifier
+from core.model import Notification, Notifier, Role
 from manager.diagnosis.cluster import merged
 from manager.notifications.causes import problems_in
 from manager.notifications.damping import Damping
@@ -32,6 +33,14 @@ _FIRST_RETRY = 5.0
 _LONGEST_RETRY = 300.0
 
 
+def unstored_hang(view: View, hang: str) -> str:
+    """Return this node's report about a hung disk if it is the only manager, and the cluster has not stored it."""
+    if not hang:
+        return ""
+    managers = [node for node in view.nodes() if node.role is Role.MANAGER]
+    return hang if len(managers) == 1 and not managers[0].has_hung_disk else ""
+
+
 def signed(view: View, message: Notification) -> Notification:
     """Return the message with its sender, because one receiver may serve several clusters."""
     cluster_id = view.cluster.id[:12] if view.cluster else ""
@@ -40,10 +49,14 @@ def signed(view: View, message: Notification) -> Notification:
 
 
 class Notifications:
-    """Runs only on the leader. Each notifier has a task of its own, so that a slow receiver delays no other."""
+    """Runs only on the leader. Each notifier has a task of its own, so that a slow receiver delays no other.
 
-    def __init__(self, manager: Manager) -> None:
+    `disk_hang` returns this node's report about a hung disk, or an empty string.
+    """
+
+    def __init__(self, manager: Manager, disk_hang: Callable[[], str] = str) -> None:
         self._manager = manager
+        self._disk_hang = disk_hang
         self._store = manager.store
         self._dampings: dict[str, Damping] = {}
         """By the name of a team that has receivers. The empty name stands for the whole cluster."""
@@ -106,8 +119,9 @@ class Notifications:
     async def _beat(self, notifier: Notifier) -> None:
         loop = asyncio.get_running_loop()
         next_at = loop.time() + HEARTBEAT_SECONDS
-        error = await delivery.beat(notifier.spec.url)
-        await self._record(notifier, error)
+        if not unstored_hang(self._store, self._disk_hang()):  # reads still work, but the cluster cannot act
+            error = await delivery.beat(notifier.spec.url)
+            await self._record(notifier, error)
         await asyncio.sleep(next_at - loop.time())
 
     async def _deliver_first(self, notifier: Notifier) -> None:

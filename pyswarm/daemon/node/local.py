@@ -401,6 +401,7 @@ class LocalNodeApi:
             join_progress=member.join_progress,
             data_path=member.data_path,
             homes=member.volumes.homes,
+            disk_hang=member.disk_hang(),
         )
 
     def link_addresses(self) -> dict[str, str]:

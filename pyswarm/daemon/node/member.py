@@ -277,6 +277,10 @@ class Member:
         )
         return (*connection, *self._faults.messages, *unserved, *networks, *host, *reports)
 
+    def disk_hang(self) -> str:
+        """Return the report about a disk of this node that hangs now; empty if none does."""
+        return next((item.message for item in self._agent.hangs.reports if item.code == ReportCode.HUNG_DISK), "")
+
     @property
     def networks(self) -> tuple[KnownNetwork, ...]:
         """The cluster's networks that this node uses, also while no manager can be reached."""
@@ -418,7 +422,13 @@ class Member:
             await import_late("pyswarm.daemon.leader.notifications")
             from pyswarm.daemon.leader.notifications import Notifications
 
-            await Notifications(manager).run()
+            await Notifications(manager, self.disk_hang).run()
+
+        async def report_hung_disk() -> None:
+            await import_late("pyswarm.daemon.leader.disk_alarm")
+            from pyswarm.daemon.leader.disk_alarm import DiskAlarm
+
+            await DiskAlarm(manager.store, self.disk_hang).run()
 
         async def record_usage() -> None:
             await import_late("pyswarm.daemon.usage_history.recorder")
@@ -441,6 +451,7 @@ class Member:
 
         return {
             "the sending of messages": send_messages,
+            "the alarm about a hung disk": report_hung_disk,
             "the recording of usage": record_usage,
             "the probes of silent nodes": probe_relays,
             "the backups of the cluster": partial(run_on_targets, False),

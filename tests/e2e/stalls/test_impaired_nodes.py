@@ -184,3 +184,15 @@ def test_remedy_helps_if_all_links_lose_large_packets(nodes: Cluster, receiver: 
         wait_for_pages(shop, "1 m1", "1 w1", "1 w2")
         wait_for("the all-clear comes", lambda: len(receiver.messages) == 2, 120)
         assert not findings(shop, "mtu")
+
+
+def test_hung_disk_of_the_only_manager_is_named_by_commands_and_a_message() -> None:
+    with new_hosts(managers=1, workers=0, disk_size=4 << 30) as cluster, web_hook(GATEWAY) as receiver:
+        cluster.form()
+        cluster.pyswarm("m1", "notify", "add", "team", "-", input=receiver.url.encode())
+        host = cluster.host("m1")
+        with disk.frozen(host.path(str(DEFAULT_STATE_DIR)), host.disk / disk.IMAGE):
+            wait_for_message(receiver, "hangs, so tasks there cannot write")
+            assert "ERROR: node m1: the disk of" in cluster.pyswarm("m1", "status", check=False)
+            assert "A disk of this node hangs" in cluster.pyswarm("m1", "update", "--log-limit=20m", check=False)
+        wait_for("the all-clear", lambda: any("Resolved" in message.title for message in receiver.messages), 120)

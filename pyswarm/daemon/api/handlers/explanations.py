@@ -1,5 +1,7 @@
 """pyswarm's own calls that say what is wrong with the cluster, a service or a task."""
 
+import os
+
 from aiohttp import web
 
 from core.model import Explanation
@@ -8,6 +10,7 @@ from manager.diagnosis import Code, Finding
 from manager.diagnosis.cluster import merged
 from manager.diagnosis.releases import of_expiries
 from manager.diagnosis.tasks import last_stopped
+from manager.queries.finding import Severity, Subject, SubjectKind
 from manager.queries.tasks import label_of
 from pyswarm.common import api
 from pyswarm.common.http import json_response
@@ -22,6 +25,7 @@ from pyswarm.daemon.http.request import (
     node_of,
 )
 from pyswarm.daemon.http.response import list_response
+from pyswarm.daemon.node_api import LocalNode
 from pyswarm.daemon.wire.explanation import show_explanation, show_finding, show_findings, show_status
 
 
@@ -39,11 +43,22 @@ async def list_findings(request: web.Request) -> web.StreamResponse:
         return await list_response(request, list(of_expiries(*await cluster.read_state())), show_finding)
     of_services = {key: values for key in ("service", "stack") if (values := wanted.get(key))}
     found, own = await findings_of(cluster, of_services, request.get(WHOLE_VIEW))
+    if not of_services:
+        found += _of_own_disk(node_of(request).status(), found)
     inspected = await with_diagnostics(own, cluster, node_of(request).streams())
     shown = list(filter(matches, merged([*found, *inspected])))
     if flag(request, "gaps"):
         shown += summary_of_gaps(inspected)
     return await list_response(request, shown, show_finding)
+
+
+def _of_own_disk(node: LocalNode, found: list[Finding]) -> list[Finding]:
+    """Return the finding about this manager's hung disk, unless the cluster has been able to store its report."""
+    is_stored = any(item.code is Code.IMPAIRED and item.subject and item.subject.id == node.node_id for item in found)
+    if not node.disk_hang or is_stored:
+        return []
+    subject = Subject(SubjectKind.NODE, os.uname().nodename, node.node_id)
+    return [Finding(Code.IMPAIRED, Severity.ERROR, node.disk_hang, subject=subject)]
 
 
 async def list_risks(request: web.Request) -> web.StreamResponse:

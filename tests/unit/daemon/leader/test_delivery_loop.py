@@ -8,7 +8,7 @@ import pytest
 
 from core.clock import WallClock
 from core.levels import LEVEL_0_4
-from core.model import Notification, Notifier, NotifierSpec
+from core.model import Node, Notification, Notifier, NotifierSpec, Role
 from manager.notifications.notifiers import of_notifiers
 from manager.notifications.retries import Outcome
 from manager.state.store import View
@@ -25,6 +25,7 @@ class Leader(OneManager):
     def __init__(self) -> None:
         super().__init__(WallClock())
         self.control = self
+        self.disk_hang: Callable[[], str] = str
         self.respond: Callable[[Notification], Outcome] = lambda message: Outcome()
         self.received: list[Notification] = []
         self.skipped: list[frozenset[str]] = []
@@ -43,7 +44,7 @@ class Leader(OneManager):
         notifier = Notifier("n", spec=NotifierSpec("team", is_heartbeat=is_heartbeat), queue=queue)
         await self.replicator.update(lambda tx: tx.create(notifier))
         with suppress(TimeoutError):
-            await asyncio.wait_for(Notifications(self)._serve("n"), seconds)
+            await asyncio.wait_for(Notifications(self, self.disk_hang)._serve("n"), seconds)
 
     @property
     def titles(self) -> list[str]:
@@ -115,3 +116,17 @@ async def test_slow_responses_do_not_delay_heartbeats(leader: Leader, monkeypatc
     monkeypatch.setattr(delivery, "beat", beat)
     await leader.serve(is_heartbeat=True, seconds=100)
     assert times == [0, 30, 60, 90]
+
+
+async def test_heartbeats_pause_while_the_disk_of_the_only_manager_hangs(leader: Leader, monkeypatch) -> None:
+    async def beat(url: str) -> str:
+        times.append(round(now() - start))
+        return ""
+
+    start = now()
+    times: list[int] = []
+    monkeypatch.setattr(delivery, "beat", beat)
+    await leader.replicator.update(lambda tx: tx.create(Node("m1", role=Role.MANAGER)))
+    leader.disk_hang = lambda: "it hangs" if 20 < now() - start < 80 else ""
+    await leader.serve(is_heartbeat=True, seconds=100)
+    assert times == [0, 90]

@@ -45,6 +45,7 @@ class FakeMember:
         self.renewer = SimpleNamespace(has_valid_certificate=True)
         self.images = SimpleNamespace(last_copies=list)
         self.volumes = SimpleNamespace(homes=())
+        self.disk_hang = str
 
     async def enter(self) -> None:
         self.calls.append("enter")

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 import pytest
 
 from core.settings.labels import STACK
+from pyswarm.tools.dev import LabError
 from tests.support.data.own_certificates import OwnAuthority
 from tests.support.lab.cluster import CONFIG, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.routes import create_backend, curl
@@ -63,6 +64,14 @@ def test_wrong_port_is_named_with_the_open_ones(cluster: Cluster) -> None:
     cluster.pyswarm("m1", "service", "update", "--route-add", "port.test:80", "port")
     explains(cluster, "port", "https://port.test/ leads to port 80 of 1 task")
     assert curl(cluster.host("m2"), "https://port.test/").status == 200
+
+
+def test_update_to_a_wrong_port_fails_and_a_rollback_undoes_it(cluster: Cluster) -> None:
+    create_backend(cluster, "typo", "--route", "typo.test:80")
+    with pytest.raises(LabError, match=r"(?s)failed \(1\).*leads to port 81.*listens on 80"):
+        cluster.pyswarm("m1", "service", "update", "--route-add", "typo.test:81", "typo")
+    cluster.pyswarm("m1", "service", "rollback", "typo")
+    assert curl(cluster.host("m2"), "https://typo.test/").status == 200
 
 
 def test_port_on_loopback_is_named(cluster: Cluster) -> None:

@@ -7,6 +7,7 @@ from contextlib import ExitStack, contextmanager
 import pytest
 
 from core.ports import MANAGER_PORT
+from core.settings.routes import ROUTER_NAME
 from pyswarm.tools.dev import Host
 from tests.e2e.unattended.cluster_actions import status
 from tests.support.lab.clients import container_of, servers_by_way, services
@@ -123,3 +124,12 @@ def test_heavy_loss_is_a_finding(shop: Shop) -> None:
     with dropping([m1, w1], f"ip saddr {w2.address} udp dport 4789 numgen random mod 100 < 40"):
         wait_for("the loss is reported", lambda: "w2" in "".join(messages(shop.cluster, "packet-loss")), 240)
     wait_for("the finding ends", lambda: not messages(shop.cluster, "packet-loss"), 180)
+
+
+def test_node_whose_router_has_crashed_uses_the_others_without_a_leader(shop: Shop) -> None:
+    m1, w1, _ = shop.cluster.hosts
+    m1.poweroff()
+    wait_for_servers(w1, "w1", "w2")
+    (router,) = w1.run("docker", "ps", "-q", "--filter", f"name={ROUTER_NAME}").stdout.decode().split()
+    w1.run("docker", "kill", router)
+    wait_for_servers(w1, "w1", "w2")

@@ -1223,6 +1223,8 @@ class LogOptions(_message.Message):
     TAIL_FIELD_NUMBER: _builtins.int
     DETAILS_FIELD_NUMBER: _builtins.int
     GREP_FIELD_NUMBER: _builtins.int
+    TAIL_BY_REPLICA_FIELD_NUMBER: _builtins.int
+    OMIT_WARNINGS_FIELD_NUMBER: _builtins.int
     stdout: _builtins.bool
     stderr: _builtins.bool
     follow: _builtins.bool
@@ -1231,6 +1233,9 @@ class LogOptions(_message.Message):
     tail: _builtins.int
     """the number of last lines of each task; negative: all"""
     details: _builtins.bool
+    tail_by_replica: _builtins.bool
+    """only for the leader, like the next field"""
+    omit_warnings: _builtins.bool
     @_builtins.property
     def grep(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -1243,10 +1248,12 @@ class LogOptions(_message.Message):
         tail: _builtins.int = ...,
         details: _builtins.bool = ...,
         grep: _abc.Iterable[_builtins.str] | None = ...,
+        tail_by_replica: _builtins.bool = ...,
+        omit_warnings: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["details", b"details", "follow", b"follow", "grep", b"grep", "since", b"since", "stderr", b"stderr", "stdout", b"stdout", "tail", b"tail"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["details", b"details", "follow", b"follow", "grep", b"grep", "omit_warnings", b"omit_warnings", "since", b"since", "stderr", b"stderr", "stdout", b"stdout", "tail", b"tail", "tail_by_replica", b"tail_by_replica"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -23,6 +23,10 @@ class LogOptions:
     """Whether to include the labels and environment variables that the log driver adds."""
     grep: tuple[str, ...] = ()
     """If not empty, only lines with one of these texts are returned. `tail` counts all lines."""
+    tail_by_replica: bool = False
+    """Whether `tail` counts the lines of all tasks of a replica together."""
+    omit_warnings: bool = False
+    """Whether to leave out the warnings about missing lines, which look like the tasks' output. Not for `follow`."""
 
 
 class LogLine(NamedTuple):

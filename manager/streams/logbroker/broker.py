@@ -2,6 +2,8 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
+from contextlib import aclosing, suppress
+from dataclasses import replace
 
 from core.clock import Clock
 from core.errors import Unavailable
@@ -9,6 +11,7 @@ from core.ids import IdSource
 from core.model import LogLine, LogOptions
 from manager.state.store import Commit, Store
 from manager.streams.logbroker.subscription import Session, Subscription, Timeouts, reader_gone
+from manager.streams.logbroker.tail import LONGEST_TAIL, ReplicaTail
 from proto import dispatcher_pb2 as pb
 
 
@@ -55,6 +58,31 @@ class LogBroker:
 
         Raises Unavailable if this manager is not the leader.
         """
+        tail = await self._count_tail(service_ids, options)
+        async with aclosing(self._subscribe(service_ids, task_ids, options)) as batches:
+            async for batch in batches:
+                if lines := batch if tail is None else tail.without_surplus(batch):
+                    yield lines
+
+    async def _count_tail(self, service_ids: Sequence[str], options: LogOptions) -> ReplicaTail | None:
+        """Read the last lines of the replicas with several tasks. Return None if `tail` counts for each task.
+
+        This needs a request of its own, because a followed log does not mark the end of its old lines.
+        """
+        if not (options.tail_by_replica and 0 < options.tail <= LONGEST_TAIL):
+            return None
+        tasks = (task for service_id in service_ids for task in self._store.tasks_of_service(service_id))
+        tail = ReplicaTail(tasks, options.tail)
+        old_lines = replace(options, follow=False, grep=(), omit_warnings=True)
+        with suppress(Unavailable):  # the log itself reports a lost node or leader, and has the other nodes' lines
+            async with aclosing(self._subscribe((), tail.task_ids, old_lines)) as batches:
+                async for batch in batches:
+                    tail.count(batch)
+        return tail
+
+    async def _subscribe(
+        self, service_ids: Sequence[str], task_ids: Sequence[str], options: LogOptions
+    ) -> AsyncGenerator[Sequence[LogLine], None]:
         if not self._leading:
             raise _not_leading()
         subscription = Subscription(

@@ -146,7 +146,8 @@ class Subscription:
             if self._is_complete():
                 break
             await self._wait()
-        for batch in in_batches([*self._order.rest(), *self._warnings]):
+        warnings = () if self._options.omit_warnings else self._warnings
+        for batch in in_batches([*self._order.rest(), *warnings]):
             yield batch
         if self._is_cut and not self._options.follow:
             raise Unavailable("the log is incomplete, because the connection to a node was lost: try again")

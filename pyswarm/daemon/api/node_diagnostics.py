@@ -107,11 +107,9 @@ def _completed(finding: Finding, found: ContainerFacts | str) -> list[Finding]:
 async def _output(control: ControlApi, task: Task, turns: _Turns) -> str:
     """Return the last lines that the task has written, as far as they can be read."""
     data = b""
+    options = LogOptions(tail=SEARCHED_LINES, omit_warnings=True)
     with suppress(PyswarmError, TimeoutError):
-        async with (
-            turns.of(task.node_id),
-            aclosing(control.logs((), (task.id,), LogOptions(tail=SEARCHED_LINES))) as log,
-        ):
+        async with turns.of(task.node_id), aclosing(control.logs((), (task.id,), options)) as log:
             async for lines in log:
                 data += b"".join(line.data for line in lines)
     return data.decode(errors="replace")

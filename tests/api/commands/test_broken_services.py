@@ -425,3 +425,4 @@ async def test_output_includes_the_error_above_a_stack_trace(world: Breakage, ou
     lines = (await world.pyswarm("task", "explain", task.id)).stdout.splitlines()
     assert [line.partition("| ")[2] for line in lines if "| " in line] == shown
     assert world.cluster.log_options.tail > len(output)
+    assert world.cluster.log_options.omit_warnings

@@ -27,6 +27,9 @@ async def test_logs_show_all_services_of_the_stack(pyswarm: PyswarmCli, cluster:
     assert sorted(shown.lines) == ["shop_shell.1@vm | shop_shell is up", "shop_web.1@vm | shop_web is up"]
     assert cluster.log_options is not None
     assert (cluster.log_options.tail, cluster.log_options.since) == (5, 7 * 10**9)
+    assert cluster.log_options.tail_by_replica
+    await pyswarm("service", "logs", "--tail", "5", "shop_web")
+    assert not cluster.log_options.tail_by_replica
     missing = await pyswarm.run("stack", "logs", "nothing")
     assert (missing.exit, missing.stderr) == (1, "nothing found in stack: nothing\n")
 

@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
+from dataclasses import replace
 
 from aiohttp import web
 
@@ -33,8 +34,10 @@ async def logs_of_several_services(request: web.Request) -> web.StreamResponse:
 
     The other parameters and the format are those of Docker's service logs. Each line has a frame. Like these,
     the route also takes `grep`, with one text in each line, and then sends only the lines that contain one of them.
+    With `tail_by_replica`, a `tail` up to 10,000 counts the lines of each replica, and not of each of its tasks.
     """
-    cluster, options = control(request), read_log_options(request)
+    cluster = control(request)
+    options = replace(read_log_options(request), tail_by_replica=flag(request, "tail_by_replica"))
     service_ids = [service.id for service, _ in await rpc(cluster.list_services(filters(request)))]
     if not service_ids:
         raise NotFound("no service matches the filters")

@@ -33,6 +33,7 @@ GUIDES = (
 )
 FAILOVER = ("failover", "failover-repairs")
 """These continue the first guide, and replace the database that the others need."""
+TESTED_ELSEWHERE = ("several-places", "logs", "patched-images", "tunnel")
 REPAIRED = ("m1", "m2", "w1")
 PATRONI = str(Path(__file__).parents[1] / "failover" / "patroni-base")
 # pyswarm does not read the rules of this hook, just as it cannot read those of a provider.
@@ -181,7 +182,7 @@ def reader(tmp_path: Path, guides: tuple[str, ...]) -> Iterator[LabReader]:
     ],
 )
 def test_guides_work_as_written(reader: LabReader, guides: tuple[str, ...]) -> None:
-    assert sorted((*GUIDES, *FAILOVER, "several-places")) == sorted(page.stem for page in (DOCS / "guides").iterdir())
+    assert sorted((*GUIDES, *FAILOVER, *TESTED_ELSEWHERE)) == sorted(page.stem for page in (DOCS / "guides").iterdir())
     for guide in guides:
         reader.follow(guide, reader.events().get(guide, {}))
 

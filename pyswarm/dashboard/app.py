@@ -25,6 +25,7 @@ from pyswarm.dashboard.commands import run_command
 from pyswarm.dashboard.daemon import Daemon
 from pyswarm.dashboard.hazards import judged
 from pyswarm.dashboard.live import Tabs
+from pyswarm.dashboard.manual import send_manual
 from pyswarm.dashboard.sessions import LocalSessions, Session, Sessions
 
 Call = Callable[[Session, Mapping[str, object]], Awaitable[object]]
@@ -74,6 +75,7 @@ class Site:
         app.on_response_prepare.append(_add_headers)
         app.on_shutdown.append(self._stop)
         app.router.add_get("/static/{name}", self._send_static)
+        app.router.add_get("/docs/{name:.+}", send_manual)
         app.router.add_get("/live", self.tabs.serve)
         self.add_call("/plan", _plan)
         self.add_call("/change", _change)

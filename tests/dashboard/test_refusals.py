@@ -13,7 +13,7 @@ from pyswarm.dashboard.app import make_app
 from pyswarm.dashboard.daemon import Daemon
 from tests.dashboard.dashboards import Dashboard, run_dashboard
 
-WITHOUT_DATA = {"/static/{name}", "/{path}", "/session", "/live"}
+WITHOUT_DATA = {"/static/{name}", "/docs/{name}", "/{path}", "/session", "/live"}
 """Routes that show nothing of the cluster, and `/live`, which receives the key in its first message."""
 
 
@@ -43,6 +43,15 @@ async def test_every_data_route_refuses_requests_without_a_session(dashboard: Da
             for method, path in data_routes:
                 async with session.request(method, dashboard.base + path, json={}, headers=headers) as got:
                     assert got.status == 401, f"{method} {path}"
+
+
+@pytest.mark.parametrize(
+    ("path", "status"),
+    [("concepts.md", 200), ("cluster.svg", 200), ("none.md", 404), ("site.css", 404), ("..%2FREADME.md", 404)],
+)
+async def test_only_pages_and_pictures_of_the_manual_are_served(dashboard: Dashboard, path: str, status: int):
+    async with aiohttp.ClientSession() as session, session.get(f"{dashboard.base}/docs/{path}") as got:
+        assert got.status == status
 
 
 @pytest.mark.parametrize("first", ['{"key": "wrong"}', "{}", "[]", "nonsense"])

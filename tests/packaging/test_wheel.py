@@ -43,6 +43,7 @@ def test_source_archive_contains_product_without_tests(built: Path) -> None:
     with tarfile.open(archive) as opened:
         found = {Path(name).parts[1] for name in opened.getnames()}
     described = {
+        "docs",
         "README.md",
         "CHANGELOG.md",
         "LICENSE",

@@ -14,6 +14,7 @@ REQUIRED = {
     "pyswarm/client/compose/keys.toml",
     "pyswarm/daemon/needrestart.conf",
     "pyswarm/daemon/pyswarm.service",
+    "pyswarm/docs/guides/recovery.md",
     *(f"pyswarm/dashboard/static/{file.name}" for file in STATIC.iterdir()),
 }
 

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from core.errors import FailedPrecondition
 from pyswarm import installation
+from pyswarm.common.manual import manual_files
 
 LOCK = "extra_metadata/requirements.lock"
 """The tested versions of the libraries, relative to the wheel's folder of metadata."""
@@ -26,6 +27,7 @@ def own_wheel() -> tuple[str, bytes]:
         for path in sorted((root / package).rglob("*"))
         if path.is_file() and not any(part.startswith((".", "__pycache__")) for part in path.relative_to(root).parts)
     }
+    files |= {f"pyswarm/{page}": path.read_bytes() for page, path in manual_files().items()}
     for file in ("METADATA", "entry_points.txt", "licenses/LICENSE", LOCK):
         if (text := installed.read_text(file)) is None:
             raise FailedPrecondition(f"this installation of pyswarm lacks {file}: install it again, or use --package")

@@ -67,6 +67,8 @@ STATELESS_PORTS = frozenset({443, 8443, 3031, 8009, 9000, 50051, *_PROXIES.ports
 """HTTPS, uwsgi, AJP, FastCGI, gRPC and proxies. Any task can serve their clients, however long these stay connected."""
 EARLY_PORTS = frozenset(port for software in STORES for port in software.early_ports)
 NOT_HTTP = EARLY_PORTS | {port for software in (*STORES, _PROXIES, _OTHERS) for port in software.ports}
+NOT_FOR_BROWSERS = (NOT_HTTP - {15672, 15692}) | {3031, 5671, 8009, 8883, 50051}
+"""RabbitMQ has web pages on two of its early ports. The added ones are uwsgi, AJP, gRPC, and AMQP and MQTT with TLS."""
 FOLDER_VARIABLES = tuple(software.folder_variable for software in STORES if software.folder_variable)
 INIT_PROGRAMS = frozenset({"init", "s6-svscan", "tini", "dumb-init"})
 """The file names of init programs that images bring. s6-overlay has /init."""

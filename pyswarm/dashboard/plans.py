@@ -8,7 +8,7 @@ from typing import NamedTuple
 from core.settings.hazards import HazardCode
 from pyswarm.common import api
 from pyswarm.dashboard.views.parts import View
-from pyswarm.dashboard.views.reasons import with_commands
+from pyswarm.dashboard.views.reasons import marked_up
 
 DETACH = ("--detach",)
 _HARMLESS = (HazardCode.MOVED, HazardCode.LEFT_OVER)
@@ -51,4 +51,4 @@ class Plan:
         shown: View = {"command": shlex.join(["pyswarm", *self.command]), "effect": self.effect, "risky": self.is_risky}
         if self.continues:
             shown["continues"] = True
-        return shown | ({"notes": [with_commands(note) for note in self.notes]} if self.notes else {})
+        return shown | ({"notes": [marked_up(note) for note in self.notes]} if self.notes else {})

@@ -27,7 +27,9 @@ from core.model import (
     UpdateState,
     UpdateStatus,
 )
+from core.model.routes import Route as ServiceRoute
 from core.settings.labels import STACK
+from core.settings.routes import route_labels
 from manager.queries.tasks import is_live
 from manager.state.store import Transaction
 from pyswarm.dashboard.follow import Follower
@@ -184,6 +186,26 @@ async def test_home_shows_why_a_task_fits_on_no_node_until_it_runs(tab: Visit, d
     await expect(problems).to_have_count(0)
     await expect(tab.page.locator("tbody").first.locator("tr", has_text="picky")).to_contain_text("1/1")
     await cluster.write(lambda tx: tx.update(replace(tx.node(node.id), spec=NodeSpec())))
+
+
+async def test_risks_unfold_and_link_to_the_manual(tab: Visit, dashboard: Dashboard):
+    cluster = dashboard.cluster
+    routed = ServiceSpec("blog", route_labels([ServiceRoute("blog.test", port=80)]))
+    await cluster.control.create_service(replace(routed, task=TaskSpec(ContainerSpec("blog")), replicas=1), b"blog")
+    await tab.page.goto("/")
+    link = tab.page.get_by_text("docs/guides/failover.md")
+    await expect(link).to_be_attached()
+    await expect(link).to_be_hidden()
+    await tab.page.locator("summary", has_text="risks").click()
+    await check_layout(tab.page)
+    async with tab.context.expect_page() as opened:
+        await link.click()
+    manual = await opened.value
+    await manual.get_by_role("link", name="Contents").click()
+    await manual.get_by_role("link", name="Networks").first.click()
+    await expect(manual.locator("h1")).to_have_text("Networks")
+    await manual.close()
+    await cluster.control.remove_service("blog")
 
 
 async def test_rolled_back_update_is_named_although_all_tasks_run(tab: Visit, dashboard: Dashboard):

@@ -1,6 +1,6 @@
 // The buttons that change the cluster. A dialog shows the equal command and its effect before it runs.
 
-import { command, withCommands } from "./copy.js";
+import { command, markedUp } from "./copy.js";
 import { openDialog } from "./dialog.js";
 import { draw, h } from "./dom.js";
 import { IS_HOSTED, post } from "./live.js";
@@ -87,7 +87,7 @@ class Change {
         field && h("label", {}, field.label, this.input()),
         h("p", {}, plan?.effect ?? ""),
         plan?.notes &&
-          h("ul", { class: "notes" }, plan.notes.map(({ text, spans }) => h("li", {}, text ?? withCommands(spans)))),
+          h("ul", { class: "notes" }, plan.notes.map(({ text, spans }) => h("li", {}, text ?? markedUp(spans)))),
         plan && command(plan.command),
         error && h("p", { class: "tone bad", role: "alert" }, error),
         h(

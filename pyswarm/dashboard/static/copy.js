@@ -1,4 +1,4 @@
-// Commands to copy.
+// Commands to copy, and texts that contain them.
 
 import { h } from "./dom.js";
 
@@ -13,7 +13,11 @@ export function command(text) {
   return h("span", { class: "command" }, h("code", {}, text), button);
 }
 
-/** Draw a text that contains commands. `spans` are texts, and objects with a command. */
-export function withCommands(spans) {
-  return spans.map((span) => (span.command ? command(span.command) : span));
+/** Draw the pieces of a text: words, commands to copy, other code, and links to the manual. */
+export function markedUp(spans) {
+  return spans.map((span) => {
+    if (span.command) return command(span.command);
+    if (span.code) return h("code", {}, span.code);
+    return span.href ? h("a", { href: span.href, target: "_blank" }, span.text) : span;
+  });
 }

@@ -1,7 +1,7 @@
 // Draws the parts of a view: headings, tables, problems.
 
 import { buttons } from "./change.js";
-import { command, withCommands } from "./copy.js";
+import { command, markedUp } from "./copy.js";
 import { h } from "./dom.js";
 import { log } from "./log.js";
 import { dayPlot, largePlot, record, smallPlot } from "./plots.js";
@@ -49,7 +49,7 @@ export function cell(value) {
   if (value.moment) return dateAndTime(value.moment);
   if (value.brief) return brief(value);
   if (value.plot) return [value.text, plotted(value, smallPlot)];
-  const text = value.spans ? withCommands(value.spans) : value.text || (value.at ? time(value.at) : "");
+  const text = value.spans ? markedUp(value.spans) : value.text || (value.at ? time(value.at) : "");
   const content = value.to ? h("a", { href: value.to }, text) : text;
   return [
     value.tone ? h("span", { class: `tone ${value.tone}` }, content) : content,
@@ -70,7 +70,7 @@ function plotted(value, plot) {
   return plot(value, now());
 }
 
-const PARTS = { table, problems, empty, loading, text, plots, day, log };
+const PARTS = { table, problems, fold, risks, empty, loading, text, plots, day, log };
 
 export function part(value) {
   return PARTS[value.kind](value);
@@ -119,6 +119,17 @@ function problem({ key, title, text, spans, tone, reasons, details, link }) {
       details ? h("pre", {}, details) : null,
     ),
   );
+}
+
+/** The browser keeps the fold open or closed while its content changes. */
+function fold({ key, summary, parts }) {
+  return h("details", { key: `fold ${key}` }, h("summary", {}, cell(summary)), parts.map(part));
+}
+
+function risks({ items }) {
+  const item = ({ risks, remedy }) =>
+    h("li", {}, risks.map((risk) => h("p", {}, cell(risk))), remedy && h("p", { class: "dim" }, cell(remedy)));
+  return h("ul", { class: "risks" }, items.map(item));
 }
 
 function table({ title, columns, rows, empty, range, previous, next, links = [] }) {

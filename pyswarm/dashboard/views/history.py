@@ -6,6 +6,7 @@ from pyswarm.client.connection import ApiPath
 from pyswarm.client.formatting import seconds_of
 from pyswarm.common import api
 from pyswarm.dashboard.views.parts import Column, Context, View, age, table
+from pyswarm.dashboard.views.reasons import marked_up
 
 
 def history_of(service_id: str) -> ApiPath[api.History]:
@@ -24,5 +25,5 @@ def events_table(context: Context, events: Sequence[api.HistoryEntry], title: st
 _COLUMNS: list[Column[tuple[int, api.HistoryEntry]]] = [
     Column("Ago", lambda item: age(seconds_of(item[1]["LastTime"]))),
     Column("Event", lambda item: item[1]["Event"]),
-    Column("Details", lambda item: item[1]["Details"]),
+    Column("Details", lambda item: marked_up(item[1]["Details"])),
 ]

@@ -109,6 +109,11 @@ def tabs(page: Page, base: Sequence[str], names: Mapping[str, str]) -> list[View
     ]
 
 
+def fold(key: str, summary: View, parts: Sequence[View]) -> View:
+    """Return one line with the cell `summary`. A click on it shows the parts."""
+    return {"kind": "fold", "key": key, "summary": summary, "parts": parts}
+
+
 def missing(noun: str, name: str) -> View:
     """Return the view for an object that does not exist."""
     return {

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 from ipaddress import IPv4Address, IPv6Address, ip_address
 
+from core.known_software import NOT_FOR_BROWSERS
 from pyswarm.client.texts.services import PortRange, ranges_of
 from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster
@@ -11,6 +12,7 @@ from pyswarm.dashboard.views.tasks import is_running
 
 _Address = IPv4Address | IPv6Address
 _HTTPS = {443, 8443}
+_WEB = {80, 8080, *_HTTPS}
 
 
 def service_ports(cluster: Cluster, service: api.Service) -> Cell:
@@ -41,7 +43,7 @@ def ports_text(ports: Sequence[api.Port]) -> str:
 
 
 def _items(ports: Sequence[api.Port], node: _Address | None) -> Iterator[View]:
-    """Yield a cell for each port or range of ports. If the address of a `node` is given, TCP ports are links."""
+    """Yield a cell for each port or range of ports. If the address of a `node` is given, web ports are links."""
     groups: dict[tuple[bool, str], list[api.Port]] = {}
     for port in ports:
         groups.setdefault((_is_on_host(port), port.get("HostIP", "")), []).append(port)
@@ -64,7 +66,7 @@ def _text(ports: PortRange, host_ip: str, is_on_host: bool) -> str:
 
 def _url(ports: PortRange, host_ip: str, node: _Address | None) -> str | None:
     """Return the URL of the first port, if a browser can open it."""
-    if ports.protocol != "tcp" or not ports.first:
+    if ports.protocol != "tcp" or not ports.first or _has_other_protocol(ports):
         return None
     address = _reachable(host_ip, node)
     if address is None:
@@ -73,6 +75,13 @@ def _url(ports: PortRange, host_ip: str, node: _Address | None) -> str | None:
     is_https = ports.first in _HTTPS or (has_one_target and ports.first_target in _HTTPS)
     scheme = "https" if is_https else "http"
     return f"{scheme}://{_host(address)}:{ports.first}/"
+
+
+def _has_other_protocol(ports: PortRange) -> bool:
+    """Return whether the first port is known for another protocol than HTTP, in the task or on the nodes."""
+    if ports.first_target in _WEB:
+        return False
+    return not NOT_FOR_BROWSERS.isdisjoint((ports.first, ports.first_target))
 
 
 def _reachable(host_ip: str, node: _Address | None) -> _Address | None:

@@ -4,16 +4,19 @@ import json
 from collections.abc import Iterable, Sequence
 from urllib.parse import urlencode
 
+from core.words import shortened
 from pyswarm.client.connection import ApiPath
 from pyswarm.client.texts.findings import ERROR, RISKS, WARNING, gaps_in, problems_in
 from pyswarm.client.texts.reasons import objections
 from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.finding_links import link_for_code, link_for_command
-from pyswarm.dashboard.views.parts import Context, Page, Tone, View, cell, link
-from pyswarm.dashboard.views.reasons import with_command, with_commands
+from pyswarm.dashboard.views.parts import Context, Page, Tone, View, cell, fold, link
+from pyswarm.dashboard.views.reasons import marked_up, with_command
 
 _MAX_PROBLEMS = 20
+_LONGEST_NAMES = 120
+"""In bytes."""
 _TOO_OLD = (
     "This manager has an earlier version, so no problems are listed here. Update it, or use `pyswarm stack explain`."
 )
@@ -54,13 +57,17 @@ def problem_reads(cluster: Cluster, page: Page) -> list[str]:
 def problem_parts(context: Context) -> list[View]:
     """Return a part with the page's problems if it has any, and parts that say what could not be read."""
     if not context.cluster.has_findings:
-        return [{"kind": "text", "tone": "busy", **with_commands(_TOO_OLD)}]
+        return [{"kind": "text", "tone": "busy", **marked_up(_TOO_OLD)}]
     found = list(_by_owner(context.cluster, context.page).items())
     shown = [_show(context, *owner, findings) for owner, findings in found[:_MAX_PROBLEMS]]
     parts: list[View] = [{"kind": "problems", "items": shown, "more": len(found) - len(shown)}] if shown else []
+    has_error = any(item["Severity"] == ERROR for _, findings in found for item in findings)
+    if shown and not has_error and not context.page.path:  # only errors may push the services down
+        names = shortened(", ".join(name for (name, _), _ in found), _LONGEST_NAMES)
+        parts = [fold("warnings", cell(f"Warnings about {names}", tone="busy"), parts)]
     path = findings_path(context.page)
     for gap in gaps_in(context.cluster.response(path) or ()):
-        parts.append({"kind": "text", "tone": "busy", "text": f"Note: {gap['Message']}."})
+        parts.append({"kind": "text", "tone": "busy", **marked_up(f"Note: {gap['Message']}.")})
     if reason := context.cluster.failures.get(path):
         parts.append({"kind": "text", "tone": "bad", "text": f"The present problems cannot be read: {reason}"})
     return parts
@@ -119,7 +126,7 @@ def _lines(cluster: Cluster, finding: api.Finding) -> Iterable[View]:
     command = finding.get("Command", "")
     page = link_for_command(cluster, command)
     tab = None if page else link_for_code(finding)
-    yield with_commands(finding["Message"]) | ({"link": tab} if tab else {})
+    yield marked_up(finding["Message"]) | ({"link": tab} if tab else {})
     if "Remedy" in finding:
         yield with_command(finding["Remedy"], command, page)
     if finding["Code"] == "placement":

@@ -21,7 +21,7 @@ from pyswarm.client.texts.watch import evidence_lines
 from pyswarm.common import api
 from pyswarm.common.spec_changes import other_versions
 from pyswarm.dashboard.views.parts import Cell, Column, Context, View, age, cell, facts, link, table, unread
-from pyswarm.dashboard.views.reasons import with_commands
+from pyswarm.dashboard.views.reasons import marked_up
 from pyswarm.dashboard.views.releases import buttons_of_release, releases_of, state_text, tone_of
 from pyswarm.dashboard.views.settings import change_texts
 
@@ -63,9 +63,13 @@ def _failure(release: api.Release) -> Iterator[View]:
     """Yield why the release has failed, and what its revert has left."""
     if "Cause" in release:
         logs = cell("Logs", to=link("stack", release["Stack"], "logs"))
-        yield {"kind": "text", "tone": tone_of(release), "link": logs, **with_commands(cause_of(release["Cause"]))}
+        yield {"kind": "text", "tone": tone_of(release), "link": logs, **marked_up(cause_of(release["Cause"]))}
     if "RevertCause" in release:
-        yield {"kind": "text", "tone": "bad", "text": f"The revert has failed too: {cause_of(release['RevertCause'])}"}
+        yield {
+            "kind": "text",
+            "tone": "bad",
+            **marked_up(f"The revert has failed too: {cause_of(release['RevertCause'])}"),
+        }
     for line in spared_lines(release):
         yield {"kind": "text", "tone": "busy", "text": line}
 
@@ -99,9 +103,9 @@ def _plan(context: Context, release: api.Release) -> View:
     columns: list[Column[str]] = [
         Column("Service", _service),
         Column("Method", lambda name: plans[name].get("Method", "")),
-        Column("Why", lambda name: reason_for(plans[name]), is_long=True),
+        Column("Why", lambda name: marked_up(reason_for(plans[name])), is_long=True),
         Column("Waits for", lambda name: waits_of(release, plans[name]), is_minor=True, is_long=True),
-        Column("Warning", lambda name: _warning(plans[name]), is_minor=True, is_long=True),
+        Column("Warning", lambda name: marked_up(_warning(plans[name])), is_minor=True, is_long=True),
     ]
     return table(context.page, columns, plans, str, title="Plan")
 

@@ -10,6 +10,7 @@ from pyswarm.client.texts.watch import evidence_text, worse_note
 from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.parts import Cell, Column, Context, Tone, View, age, cell, link, table
+from pyswarm.dashboard.views.reasons import marked_up
 
 _TONES: dict[str, Tone] = {State.SUCCEEDED: "good", State.SUPERSEDED: "idle", **dict.fromkeys(ACTIVE, "busy")}
 
@@ -74,7 +75,7 @@ def _with_target(newest: api.Release, button: View) -> View:
 
 
 def releases_table(context: Context, releases: Sequence[api.Release]) -> View:
-    empty = "The stack has no releases. Only `pyswarm stack deploy` makes them."
+    empty = "The stack has no releases. Only deployments with pyswarm make them."
     return table(context.page, _COLUMNS, releases, lambda item: str(item["Number"]), empty=empty)
 
 
@@ -86,5 +87,5 @@ _COLUMNS: list[Column[api.Release]] = [
     Column("Message", message_of, is_long=True),
     Column("Changed", lambda item: ", ".join(s["Name"] for s in changed_services(item)), is_minor=True, is_long=True),
     Column("Backups", backups_of, is_minor=True),
-    Column("Result", lambda item: cause_of(item["Cause"]) if "Cause" in item else evidence_text(item)),
+    Column("Result", lambda item: marked_up(cause_of(item["Cause"])) if "Cause" in item else evidence_text(item)),
 ]

@@ -12,7 +12,7 @@ from pyswarm.client.texts.traffic import error_text, latency_text
 from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.parts import Cell, Column, Context, Tone, View, cell, link, table
-from pyswarm.dashboard.views.reasons import with_commands
+from pyswarm.dashboard.views.reasons import marked_up
 
 _ROUTES = ApiPath[list[api.Route]]("/pyswarm/routes")
 _TRAFFIC = ApiPath[list[api.RouteTraffic]]("/pyswarm/stats/routes")
@@ -118,7 +118,7 @@ def _status(route: api.Route) -> View:
     first = route["Findings"][0]
     if route["Answers"] and first["Severity"] not in _TONES:
         return cell("answers", tone="good")
-    return {**with_commands(first["Message"]), "tone": _TONES.get(first["Severity"], "idle")}
+    return {**marked_up(first["Message"]), "tone": _TONES.get(first["Severity"], "idle")}
 
 
 def _expiry(route: api.Route) -> float:

@@ -18,7 +18,7 @@ from pyswarm.dashboard.views.parts import Cell, Context, Page, View, age, cell, 
 from pyswarm.dashboard.views.placement import placement_table
 from pyswarm.dashboard.views.ports import service_ports
 from pyswarm.dashboard.views.problems import explanation_of, problem_parts
-from pyswarm.dashboard.views.reasons import with_commands
+from pyswarm.dashboard.views.reasons import marked_up
 from pyswarm.dashboard.views.routes import route_links, routes_by_service, routes_tables
 from pyswarm.dashboard.views.services import image_cell, image_of, pinned_image, row_of, show_count
 from pyswarm.dashboard.views.settings import settings_parts
@@ -153,7 +153,7 @@ def _placement(context: Context, service: api.Service) -> list[View]:
     explanation = context.cluster.response(path)
     if explanation is None:
         return [unread(context.cluster, path)]
-    texts = [with_commands(text) for text in (explanation["Message"], *explanation.get("Volumes", ()))]
+    texts = [marked_up(text) for text in (explanation["Message"], *explanation.get("Volumes", ()))]
     return [*({"kind": "text", **text} for text in texts), placement_table(context, explanation)]
 
 

@@ -90,6 +90,8 @@ def _kind(service: api.Service) -> Cell:
 def row_of(cluster: Cluster, service: api.Service) -> Row:
     state, status = (service.get("UpdateStatus") or {}).get("State", ""), cluster.status_of(service)
     text, tone = _UPDATES.get(state, ("", ""))
+    if state == "rollback_completed" and not status.get("UpdateFailure"):
+        tone = "idle"  # it was requested. If a release has done so, that release has the warning
     if service.get("Canary"):
         text = step_text(service["Canary"])
     elif status["Phase"] in _IN_PROGRESS:

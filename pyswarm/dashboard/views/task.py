@@ -23,6 +23,7 @@ from pyswarm.dashboard.views.parts import (
 )
 from pyswarm.dashboard.views.placement import placement_table
 from pyswarm.dashboard.views.ports import task_ports
+from pyswarm.dashboard.views.reasons import marked_up
 from pyswarm.dashboard.views.sidecars import group_facts
 from pyswarm.dashboard.views.task_table import error_of, show_state
 from pyswarm.dashboard.views.tasks import (
@@ -96,7 +97,7 @@ def _facts(cluster: Cluster, task: api.ShortTask) -> list[View]:
 def _state(context: Context, task: api.ShortTask) -> list[View]:
     parts: list[View] = []
     if error := error_of(task):
-        parts.append({"kind": "text", "text": error, "tone": "bad"})
+        parts.append({"kind": "text", "tone": "bad", **marked_up(error)})
     explanation = context.cluster.response(_explanation_of(task))
     if explanation and _waits(task):
         parts.append(placement_table(context, explanation))

@@ -9,6 +9,7 @@ from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.figures import usage_columns
 from pyswarm.dashboard.views.parts import Cell, Column, Context, View, age, cell, link, table
 from pyswarm.dashboard.views.ports import task_ports
+from pyswarm.dashboard.views.reasons import marked_up
 from pyswarm.dashboard.views.tasks import (
     Slot,
     is_on_down_node,
@@ -87,7 +88,7 @@ def error_of(task: api.ShortTask) -> str:
 def _show_error(slot: Slot) -> Cell:
     error, failed = error_of(slot.task), slot.last_failure
     if error or failed is None:
-        return error
+        return error and marked_up(error)
     text = error_of(failed) or failed["Status"]["State"]
     has_recovered = slot.task["Status"]["State"] in ("running", "complete")
     return cell(text, at=_since(failed), to=link("task", failed["ID"]), brief=has_recovered)

@@ -237,13 +237,14 @@ async def dashboard(session: aiohttp.ClientSession, world: Breakage, kind: str =
     page, now = read_page("/"), world.cluster.clock.now() / SECOND
     for _ in range(2):  # the findings decide which explanations the page needs
         cluster.responses = {path: await get(session, path) for path in reads_for(page, cluster)}
-    parts = view_of(Context(page, cluster, now))["parts"]
+    shown = view_of(Context(page, cluster, now))["parts"]
+    parts = [inner for part in shown for inner in part.get("parts", [part])]  # with those in folds
     return texts([part.get("items", part) for part in parts if part["kind"] == kind])
 
 
 def texts(shown: Json) -> str:
     if isinstance(shown, dict):
-        return texts(list(shown.values()))
+        return f"`{shown['code']}`" if "code" in shown else texts(list(shown.values()))
     return " ".join(map(texts, shown)) if isinstance(shown, list) else str(shown)
 
 

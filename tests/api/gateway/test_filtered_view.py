@@ -12,7 +12,7 @@ import pytest
 from core.model import Overload, Quota, Secret, SecretSpec, Shortage
 from manager.teams.visible import Visible
 from proto.streams_pb2 import ContainerFacts, EngineResponse, StreamFrame
-from pyswarm.dashboard.views.reasons import with_commands
+from pyswarm.dashboard.views.reasons import marked_up
 from tests.api.gateway.calls import call
 from tests.support.gateway import RunningGateway
 from tests.support.memory.volume_agents import run_database
@@ -194,4 +194,4 @@ async def test_advice_quotes_a_deployers_constraint(ana) -> None:
     spec["TaskTemplate"]["Placement"] = {"Constraints": ["node.labels.disk==$(id)"]}
     await call(ana, "POST", "/services/create", spec)
     assert "--label-add 'disk=$(id)' vm" in (await call(ana, "GET", "/pyswarm/services/shop_b/explain"))[1]
-    assert "spans" not in with_commands("it needs `pyswarm version; id`")
+    assert "spans" not in marked_up("it needs `pyswarm version; id`")

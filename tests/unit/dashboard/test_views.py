@@ -11,6 +11,7 @@ from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.usage import Usage
 from pyswarm.dashboard.views.pages import read_page, usage_query, view_of
 from pyswarm.dashboard.views.parts import Context
+from pyswarm.dashboard.views.reasons import marked_up
 from tests.support.data.dashboard_data import JUST_NOW, NOW, cluster, finding, node, service, task, with_findings
 from tests.support.data.statuses import managers_status
 
@@ -97,7 +98,7 @@ def test_finding_links_to_the_tab_with_the_answer_instead_of_a_command(code: str
     assert "pyswarm" not in texts(item)
 
 
-def test_risks_are_grouped_by_remedy_without_reassurances():
+def test_risks_are_folded_and_grouped_by_remedy_without_reassurances():
     backups = {"Remedy": "add a target: pyswarm volume target create", "Command": "pyswarm volume target create"}
     found = cluster([WEB], [], [])
     found.responses["/pyswarm/risks"] = [
@@ -107,15 +108,68 @@ def test_risks_are_grouped_by_remedy_without_reassurances():
         finding("node", "w1", "web pauses", "note", Services=["web"]),
         *(finding("node", name, "data is lost", "warning", **backups) for name in ("w1", "w2")),
     ]
-    shown = view(found, "/")
-    assert [
-        (remedy, [item["text"] for item in row["Risk"]["list"]]) for remedy, row in rows(shown, "Risks").items()
-    ] == [
-        ("add a target", ["if w1 or w2 fails: data is lost", "no backup"]),
-        ("none", ["if w1 fails: web pauses"]),
+    services, fold = view(found, "/")["parts"]
+    assert (services["title"], fold["summary"]) == ("Services", {"text": "3 risks, 2 with a warning", "tone": "busy"})
+    risks, note = fold["parts"]
+    assert [([risk["text"] for risk in item["risks"]], item.get("remedy")) for item in risks["items"]] == [
+        (["if w1 or w2 fails: data is lost", "no backup"], {"text": "add a target", "command": backups["Command"]}),
+        (["if w1 fails: web pauses"], None),
     ]
-    assert "quorum" not in texts(shown)
-    assert shown["parts"][-1]["text"] == "Note: only 2 nodes were examined."
+    assert "quorum" not in texts(fold)
+    assert note["text"] == "Note: only 2 nodes were examined."
+
+
+@pytest.mark.parametrize(
+    "command", ["pyswarm volume restore --node-is-off data", "pyswarm recover --ssh root@HOST URL"]
+)
+def test_risk_offers_no_restore_while_its_node_is_up(command: str):
+    remedy = {"Remedy": f"if the node does not come back: {command}", "Command": command}
+    found = cluster([WEB], [], [])
+    found.responses["/pyswarm/risks"] = [finding("node", "w1", "web stays down", "note", **remedy)]
+    shown = texts(view(found, "/"))
+    assert "web stays down" in shown
+    assert command not in shown
+    assert "/docs/guides/recovery.md" in shown
+
+
+def test_warnings_take_one_line_above_the_services_unless_there_is_an_error():
+    found = cluster([WEB], [node("w1")], [])
+    warnings = [finding("node", "w1", "slow", "warning"), finding("service", "web", "killed", "warning")]
+    fold, services = view(with_findings(found, "/", *warnings), "/")["parts"]
+    assert (fold["summary"]["text"], services["title"]) == ("Warnings about w1, web", "Services")
+    assert "slow" in texts(fold["parts"])
+    with_error = with_findings(found, "/", *warnings, finding("service", "web", "broken"))
+    assert view(with_error, "/")["parts"][0]["kind"] == "problems"
+
+
+def test_text_gets_code_commands_and_links_to_the_manual():
+    page = "docs/reference/volumes.md#unnamed-volumes"
+    assert marked_up(f"set `init: true`, run `pyswarm ps`; see {page}.")["spans"] == [
+        "set ",
+        {"code": "init: true"},
+        ", run ",
+        {"command": "pyswarm ps"},
+        "; see ",
+        {"text": page, "href": f"/{page}"},
+        ".",
+    ]
+
+
+@pytest.mark.parametrize("text", ["no docs/our-app.md", "open /app/docs/concepts.md", "http://a.test/docs/concepts.md"])
+def test_users_path_is_no_link_to_the_manual(text: str):
+    assert marked_up(text) == {"text": text}
+
+
+def test_quoted_command_with_a_shells_operator_stays_text():
+    assert marked_up("`pyswarm ps; reboot`") == {"text": "`pyswarm ps; reboot`"}
+
+
+@pytest.mark.parametrize(("failure", "tone"), [("", "idle"), ("task 1 has failed", "busy")])
+def test_only_a_rollback_after_a_failure_is_amber(failure: str, tone: str):
+    rolled_back = service("web", UpdateStatus={"State": "rollback_completed"})
+    found = cluster([rolled_back], [], [])
+    found.statuses[rolled_back["ID"]] = {**found.status_of(rolled_back), "UpdateFailure": failure}
+    assert rows(view(found, "/"), "Services")["web"]["Update"] == {"text": "rolled back", "tone": tone}
 
 
 def test_page_says_that_an_earlier_manager_lists_no_problems():

@@ -38,7 +38,8 @@ def shop(state: str = "ready", **fields: Json) -> Cluster:
 
 def problems(shown: Json) -> dict[str, Json]:
     """Return the items under "Needs attention" by their names; the page's own object has an empty name."""
-    items = (item for part in shown["parts"] if part["kind"] == "problems" for item in part["items"])
+    parts = (inner for part in shown["parts"] for inner in part.get("parts", [part]))
+    items = (item for part in parts if part["kind"] == "problems" for item in part["items"])
     return {item["title"] and item["title"]["text"]: item for item in items}
 
 

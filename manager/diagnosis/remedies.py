@@ -119,7 +119,7 @@ _REMEDIES: dict[str, str | Remedy] = {
     "this node cannot set up network": _SOLVE,
     "tasks on this node cannot use networks": _SOLVE,
     _MISSING_IMAGE: Remedy(
-        "to correct the image's name: pyswarm service update --image NAME {service}; "
+        "to correct the image's name, run `pyswarm service update --image NAME {service}`; "
         "if its registry needs a login, or the stored one has expired",
         "pyswarm service update --detach --with-registry-auth {service}",
     ),

@@ -94,8 +94,8 @@ async def test_explain_shows_repeated_task_failures(pyswarm: PyswarmCli, cluster
 
     await cluster.write(reject)
     trouble = "1 task rejected in the last 5s: image busybox cannot be pulled"
-    advice = "to correct the image's name: pyswarm service update --image NAME web; if its registry needs a login, "
-    advice += "or the stored one has expired: "
+    advice = "to correct the image's name, run `pyswarm service update --image NAME web`; if its registry needs a "
+    advice += "login, or the stored one has expired: "
     summary, remedy, _, _, willing, reason, *_ = (await pyswarm("service", "explain", "web")).stdout.splitlines()
     assert summary == f"ERROR: {trouble}; the new task has run for 1s"
     assert remedy.startswith(f"    {advice}")

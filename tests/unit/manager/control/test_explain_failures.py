@@ -67,7 +67,7 @@ def failures(explanation: Explanation) -> dict[str, str]:
         (
             "image ngnix:1 is not on this node and cannot be pulled: not found",
             TaskState.REJECTED,
-            "to correct the image's name: pyswarm service update --image NAME web; "
+            "to correct the image's name, run `pyswarm service update --image NAME web`; "
             "if its registry needs a login, or the stored one has expired: "
             "pyswarm service update --detach --with-registry-auth web",
         ),

@@ -2838,6 +2838,7 @@ class ContainerStatus(_message.Message):
     WAS_INTERRUPTED_FIELD_NUMBER: _builtins.int
     STOP_SIGNAL_FIELD_NUMBER: _builtins.int
     HAS_OWN_INIT_FIELD_NUMBER: _builtins.int
+    HANDLES_STOP_FIELD_NUMBER: _builtins.int
     container_id: _builtins.str
     pid: _builtins.int
     exit_code: _builtins.int
@@ -2847,6 +2848,7 @@ class ContainerStatus(_message.Message):
     was_interrupted: _builtins.bool
     stop_signal: _builtins.str
     has_own_init: _builtins.bool
+    handles_stop: _builtins.bool
     @_builtins.property
     def image_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -2865,10 +2867,11 @@ class ContainerStatus(_message.Message):
         was_interrupted: _builtins.bool = ...,
         stop_signal: _builtins.str = ...,
         has_own_init: _builtins.bool = ...,
+        handles_stop: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "container_id", b"container_id", "exit_code", b"exit_code", "had_clients", b"had_clients", "has_own_init", b"has_own_init", "hidden_files", b"hidden_files", "image_volumes", b"image_volumes", "killed_after", b"killed_after", "pid", b"pid", "stop_signal", b"stop_signal", "was_interrupted", b"was_interrupted"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "container_id", b"container_id", "exit_code", b"exit_code", "had_clients", b"had_clients", "handles_stop", b"handles_stop", "has_own_init", b"has_own_init", "hidden_files", b"hidden_files", "image_volumes", b"image_volumes", "killed_after", b"killed_after", "pid", b"pid", "stop_signal", b"stop_signal", "was_interrupted", b"was_interrupted"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -286,6 +286,8 @@ class ContainerStatus:
     """The signal that the spec or the image's `STOPSIGNAL` names; empty if neither does."""
     has_own_init: bool = False
     """Whether the entrypoint is an init program. Some of them refuse to run below another one."""
+    handles_stop: bool = False
+    """Whether the first process of a killed container had a handler for the stop signal."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,7 +29,18 @@ def advice(task: Task, spec: ContainerSpec) -> str:
     """Return what keeps a task with `spec` from being killed like `task`."""
     container = task.status.container
     of_image = container.stop_signal if container and not task.spec.container.stop_signal else ""
-    return f"handle {spec.stop_signal or of_image or 'SIGTERM'}, or raise `stop_grace_period`"
+    signal = spec.stop_signal or of_image or "SIGTERM"
+    if was_too_slow(task) and spec.stop_signal == task.spec.container.stop_signal:
+        return f"the program handles {signal}, but did not end in time: raise `stop_grace_period`"
+    return f"handle {signal}, or raise `stop_grace_period`"
+
+
+def was_too_slow(task: Task) -> bool:
+    """Return whether the killed task's program is known to have got the signal. An init program hides this."""
+    container = task.status.container
+    if container is None or container.has_own_init or task.spec.container.init:
+        return False
+    return container.handles_stop
 
 
 def report(task: Task) -> str:

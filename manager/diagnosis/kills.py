@@ -19,10 +19,14 @@ _AS_PID_1 = (
     "As PID 1, a program without a handler ignores the signal, and a shell does not pass it on: set `init: true`, and "
     "write the command as a list or begin it with `exec`"
 )
+_CORRECTED = "it had the earlier settings; the new `stop_grace_period` or `init` applies from the next stop on"
 
 
 def of_kills(view: View, service: Service, now: int) -> Iterator[Finding]:
-    """Yield one finding for the slots whose last stopped version was killed recently."""
+    """Yield one finding for the slots whose last stopped version was killed recently.
+
+    It is only a note once the settings have been corrected.
+    """
     killed = []
     for tasks in view.slots(service.id).values():
         last = _last_kill(tasks)
@@ -34,7 +38,11 @@ def of_kills(view: View, service: Service, now: int) -> Iterator[Finding]:
     message = _message(view, task)
     if len(killed) > 1:
         message = f"{len(killed)} tasks did not stop in time; {message}"
-    yield Finding(Code.KILLED, Severity.WARNING, message, _remedy(task, service.spec.task.container))
+    present = service.spec.task.container
+    if _is_corrected(task.spec.container, present):
+        yield Finding(Code.KILLED, Severity.NOTE, message, _CORRECTED)
+    else:
+        yield Finding(Code.KILLED, Severity.WARNING, message, _remedy(task, present))
 
 
 def of_memory_kills(view: View, service: Service, now: int) -> Iterator[Finding]:
@@ -80,12 +88,13 @@ def _message(view: View, task: Task) -> str:
     return f"{label_of(view, task)} was killed after {period}, so its open requests or jobs may be lost"
 
 
+def _is_corrected(killed: ContainerSpec, present: ContainerSpec) -> bool:
+    return grace_period(present) > grace_period(killed) or bool(present.init and not killed.init)
+
+
 def _remedy(task: Task, present: ContainerSpec) -> str:
     """`present` is the spec of the service's next tasks."""
-    own = task.spec.container
-    if grace_period(present) > grace_period(own) or (present.init and not own.init):
-        return "it had the earlier settings; the new `stop_grace_period` or `init` applies from the next stop on"
     container = task.status.container
-    if present.init or (container is not None and container.has_own_init):
+    if present.init or kills.was_too_slow(task) or (container is not None and container.has_own_init):
         return kills.advice(task, present)
     return f"{kills.advice(task, present)}. {_AS_PID_1}"

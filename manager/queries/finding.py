@@ -45,7 +45,8 @@ class Code(StrEnum):
     NOT_RESTARTED = "not-restarted"
     """Tasks have ended, and the restart policy does not replace them."""
     KILLED = "killed"
-    """In the last 15 minutes, a task was killed because it had not stopped within its grace period."""
+    """In the last 15 minutes, a task was killed because it had not stopped within its grace period. Once
+    `stop_grace_period` is raised or `init` is set, it is only a note."""
     OUT_OF_MEMORY = "out-of-memory"
     """In the last 15 minutes, a node ran out of memory, and it or its kernel ended a task."""
     STARTING = "starting"

@@ -45,7 +45,7 @@ from worker.executor.pull_policy import PullPolicy, may_pull
 from worker.executor.pulls import Pulls, ignore_error
 from worker.executor.readiness import ReadinessCheck
 from worker.executor.sharing import as_sidecar, has_volumes, with_hostname, with_shareable_ipc
-from worker.executor.signals import repeating_discarded_stop
+from worker.executor.signals import handles_stop, repeating_discarded_stop
 from worker.executor.sockets import SocketMounts, has_binds
 from worker.executor.start_writes import IsConverting, finish_conversion, reporting_writes
 from worker.executor.templates import Templates
@@ -103,6 +103,7 @@ class ContainerController:
         self._shared_parts: Collection[str] = ()
         self._has_health_check = False
         self._killed_after = 0
+        self._handles_stop = False
         self._was_interrupted = False
         self._was_stopped = False
         self._may_recreate = task.status.state < TaskState.STARTING and not is_one_off(task)
@@ -395,8 +396,13 @@ class ContainerController:
         """Stop a running container, and record whether it had to be killed."""
         begin = time.monotonic_ns()
         status = self._observed.container or self._task.status.container
-        with repeating_discarded_stop(container, status):
-            await self._containers.stop(container)
+        handling = asyncio.create_task(handles_stop(status, grace_period(self._task.spec.container) / SECOND / 2))
+        try:
+            with repeating_discarded_stop(container, status):
+                await self._containers.stop(container)
+            self._handles_stop = handling.done() and handling.result()
+        finally:
+            handling.cancel()
         stop_time = time.monotonic_ns() - begin
         if container.ended.done() and (code := container.ended.result()) is not None:
             self._killed_after = kills.killed_after(self._task.spec.container, code, stop_time)
@@ -576,6 +582,7 @@ class ContainerController:
             pid=0,
             exit_code=code,
             killed_after=self._killed_after,
+            handles_stop=bool(self._killed_after) and self._handles_stop,
             was_interrupted=self._was_interrupted,
         )
         self._observed = dataclasses.replace(self._observed, container=ended)

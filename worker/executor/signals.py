@@ -42,11 +42,27 @@ def repeating_discarded_stop(container: Container, status: ContainerStatus | Non
     with ExitStack() as stack:
         with suppress(OSError, TaskError):  # the process has ended, or only the engine knows the signal's name
             if status is not None:
-                number = parse_signal(status.stop_signal or "SIGTERM")
+                number = _stop_signal_of(status)
                 if not _is_received(status.pid, number):
                     repeating = asyncio.create_task(_repeat(container, status.pid, number))
                     stack.callback(repeating.cancel)
         yield
+
+
+async def handles_stop(status: ContainerStatus | None, delay: float) -> bool:
+    """Return whether the container's first process has a handler for its stop signal, after `delay` seconds.
+
+    Look some time after the signal: Node.js has a default handler that only removes itself and repeats the signal.
+    """
+    await asyncio.sleep(delay)
+    try:
+        return status is not None and _is_in_mask(status.pid, "SigCgt", _stop_signal_of(status))
+    except (OSError, TaskError):
+        return False
+
+
+def _stop_signal_of(status: ContainerStatus) -> int:
+    return parse_signal(status.stop_signal or "SIGTERM")
 
 
 async def _repeat(container: Container, pid: int, number: int) -> None:

@@ -48,7 +48,8 @@ def scale(client: Client, targets: tuple[str, ...], detach: bool, share_data: bo
             click.echo(
                 f"{name} has a canary update, which continues. Check the tasks with `pyswarm service ps {name}`."
             )
-        follow_change(client, scaled[name], name, detach or has_canary)
+        # Scaling replaces no task, so a kill is from an earlier change.
+        follow_change(client, scaled[name], name, detach or has_canary, unrelated=["killed"])
 
     errors = for_each(targets, scale_one)
     errors += for_each(list(scaled), follow)

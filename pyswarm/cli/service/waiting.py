@@ -1,5 +1,7 @@
 """What the commands that change a service do after the change."""
 
+from collections.abc import Collection
+
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.volume.notes import print_problems_of
@@ -11,7 +13,12 @@ from pyswarm.common import api
 
 
 def follow_change(
-    client: Client, service: api.ChangedService, reference: str, detach: bool, quiet: bool = False
+    client: Client,
+    service: api.ChangedService,
+    reference: str,
+    detach: bool,
+    quiet: bool = False,
+    unrelated: Collection[str] = (),
 ) -> None:
     """Wait for a service that the user has changed. With `detach`, only print its schedule and volume problems."""
     if detach:
@@ -23,4 +30,4 @@ def follow_change(
         ):
             print_text(schedule_line(job), err=True)  # scripts read the service's id from standard output
     else:
-        wait_until_converged(client, service, reference, Console(quiet))
+        wait_until_converged(client, service, reference, Console(quiet), unrelated)

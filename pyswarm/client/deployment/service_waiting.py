@@ -1,7 +1,7 @@
 """Waits until a service has converged."""
 
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import NamedTuple, Protocol
@@ -30,13 +30,20 @@ class Wait(Protocol):
     def report(self, service: api.Service, status: api.ServiceStatus, now: float) -> Report: ...
 
 
-def wait_until_converged(client: Client, before: api.ChangedService | None, reference: str, reporter: Reporter) -> None:
+def wait_until_converged(
+    client: Client,
+    before: api.ChangedService | None,
+    reference: str,
+    reporter: Reporter,
+    unrelated: Collection[str] = (),
+) -> None:
     """Wait until all tasks have the current spec and run stably. For a job, wait until it is done.
 
     `before` is the service before the change. An interrupt stops the wait, not the update. Raises OperationFailed
     if the update is paused or rolled back, the job fails, or the managers find an error.
 
     The wait includes the service's main service and sidecars. For a cron job, only report its next times.
+    `unrelated` are kinds of findings that the change cannot cause, and that are left out.
     """
     # These imports take a while, and commands that do not wait need neither.
     from pyswarm.client.progress.convergence import Convergence
@@ -62,7 +69,9 @@ def wait_until_converged(client: Client, before: api.ChangedService | None, refe
         has_stopped = partial(_have_stopped, client, sorted(group))
         others = {other: Convergence(other, read(other), has_stopped) for other in sorted(group - {name})}
         wait = _GroupWait(client, Convergence(reference, before, has_stopped), others)
-        wait_until_done(client, reference, lambda _: wait, reporter, verifies=True, members=list(others))
+        wait_until_done(
+            client, reference, lambda _: wait, reporter, verifies=True, members=list(others), unrelated=unrelated
+        )
 
 
 def _have_stopped(client: Client, services: Sequence[str]) -> bool:
@@ -104,10 +113,12 @@ def wait_until_done(
     reporter: Reporter,
     verifies: bool = False,
     members: Sequence[str] = (),
+    unrelated: Collection[str] = (),
 ) -> None:
     """Show the progress of a service until its report is `done`. `begin` creates the object that makes the reports.
 
     Unless `verifies` is set, only findings about volumes count. The findings of the services `members` count too.
+    Those of the kinds `unrelated` never count.
     Raises OperationFailed for a report with an error, or if the daemon or the leader stays unavailable.
     """
     show = reporter.start_progress()
@@ -117,6 +128,7 @@ def wait_until_done(
         found = read_findings(client, reference)
         for name in members:
             found += [{**item, "Message": f"{name}: {item['Message']}"} for item in read_findings(client, name)]
+        found = [item for item in found if item["Kind"] not in unrelated]
         return [item for item in found if verifies or item["Kind"] == VOLUME]
 
     def poll() -> tuple[api.Service, Wait, Report]:

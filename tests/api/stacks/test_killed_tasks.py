@@ -60,6 +60,26 @@ async def test_advice_respects_the_signal_and_the_init_program_of_the_image(depl
     assert "init: true" not in warning
 
 
+async def test_program_with_a_handler_is_only_told_to_take_more_time(deploy, cluster: MemoryCluster):
+    cluster.agents.container = replace(cluster.agents.container, handles_stop=True)
+    warning = (await deploy(2)).stderr
+    assert "the program handles SIGTERM, but did not end in time: raise `stop_grace_period`" in warning
+    assert "PID 1" not in warning
+
+
+@pytest.mark.parametrize("keys", ["stop_grace_period: 30s", "init: true"])
+async def test_warning_ends_when_its_advice_is_followed(deploy, pyswarm: PyswarmCli, keys: str):
+    await deploy(2)
+    assert "killed" in (await pyswarm.run("explain")).stdout
+    assert "was killed" in (await deploy(3, keys)).stderr
+    assert "killed" not in (await pyswarm.run("explain")).stdout
+
+
+async def test_scaling_does_not_repeat_an_earlier_kill(deploy, pyswarm: PyswarmCli):
+    assert "killed" in (await deploy(2, "deploy: {update_config: {monitor: 1ms}}")).stderr
+    assert "killed" not in (await pyswarm("service", "scale", "shop_jobs=2")).stderr
+
+
 async def test_warning_ends_when_a_later_task_stops_in_time(deploy, cluster: MemoryCluster):
     assert "killed" in (await deploy(2)).stderr
     cluster.agents.kills_tasks = False

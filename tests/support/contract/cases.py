@@ -193,7 +193,20 @@ async def only_a_kill_after_the_grace_period_is_recorded(node: Node) -> None:
         node.want(task, TaskState.SHUTDOWN)
         status = await node.until(task, TaskState.SHUTDOWN)
         assert (status.container.exit_code, status.killed_after, status.err) == (137, killed_after, "")
-    assert node.worker.kills == {"web": 1}
+    assert node.worker.kills["web"] == 1
+
+
+@case
+async def kill_records_whether_the_program_has_kept_a_handler(node: Node) -> None:
+    for handler, is_kept in (("true", True), ("trap - TERM", False)):
+        script = f"trap '{handler}' TERM; echo up; while :; do sleep 0.1; done"
+        task = make_task("sh", "-c", script, stop_grace_period=3 * SECOND)
+        task = dataclasses.replace(task, service_name="slow")  # another case counts the kills of web
+        await node.run(task)
+        await anext(node.worker.tasks[task.id].controller.logs(LogOptions(follow=True)))
+        node.want(task, TaskState.SHUTDOWN)
+        status = await node.until(task, TaskState.SHUTDOWN)
+        assert (status.killed_after, status.container.handles_stop) == (3 * SECOND, is_kept)
 
 
 @case

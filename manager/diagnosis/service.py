@@ -22,7 +22,17 @@ from manager.networks import ambiguous_names
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_details import REQUESTED_ROLLBACK, failure_of
 from manager.orchestrator.update_status import HALTED, ROLLING, author_of_revert, state_of
-from manager.queries.finding import ROLLBACK_WARNING, Code, Finding, Remedy, Severity, about, subject_of, whole_seconds
+from manager.queries.finding import (
+    ROLLBACK_WARNING,
+    START_TIME,
+    Code,
+    Finding,
+    Remedy,
+    Severity,
+    about,
+    subject_of,
+    whole_seconds,
+)
 from manager.queries.handover import active_rivals_of, common_addresses
 from manager.queries.releases import active_release, has_mark
 from manager.queries.sidecars import is_sidecar
@@ -175,10 +185,27 @@ def _update(view: View, service: Service, now: int) -> Iterator[Finding]:
         yield Finding(Code.UPDATE, Severity.WARNING, status.message, "to keep the old tasks", command=rollback)
     elif state in ROLLING:
         yield Finding(Code.UPDATE, Severity.PROGRESS, _progress(service, status))
+    elif has_recovered(view, service, now):
+        yield Finding(Code.ROLLED_BACK, Severity.NOTE, "the last rollback had failed, but all its tasks run now")
     elif state in HALTED:
         yield _paused(view, service, status)
     elif state is UpdateState.ROLLBACK_COMPLETED:
         yield from _rolled_back(view, service.spec.name, status, now)
+
+
+def has_recovered(view: View, service: Service, now: int) -> bool:
+    """Return whether a rollback is paused although it has nothing left to do, and its tasks keep running.
+
+    As in Swarm, the stored state stays until the next update.
+    """
+    if state_of(service) is not UpdateState.ROLLBACK_PAUSED or service.update_status is None:
+        return False
+    if service.update_status.is_for_sidecars:  # the tasks of this service do not show their state
+        return False
+    live = [task for task in view.tasks_of_service(service.id) if is_live(task)]
+    wanted = replicas_of(service) if service.spec.mode is ServiceMode.REPLICATED else 1
+    running = [task for task in live if counts_as_running(view, task) and not is_dirty(view, task, service)]
+    return len(running) == len(live) >= wanted and all(now - task.status.timestamp >= START_TIME for task in running)
 
 
 def _progress(service: Service, status: UpdateStatus) -> str:

@@ -11,7 +11,7 @@ from core.model import Service, ServiceMode, Task, TaskState, UpdateState
 from manager.diagnosis.counts import TaskCounts, count_tasks
 from manager.diagnosis.moves import stuck_successors
 from manager.diagnosis.remedies import has_failed, has_succeeded, reason_of, was_stopped_by_engine
-from manager.diagnosis.service import of_service
+from manager.diagnosis.service import has_recovered, of_service
 from manager.diagnosis.sidecars import in_run_of_main
 from manager.orchestrator.restart import is_filled
 from manager.orchestrator.update_status import failure_message, state_of
@@ -65,7 +65,7 @@ class Phase(StrEnum):
     ROLLING_BACK = "rolling-back"
     """A rollback replaces the tasks."""
     ROLLBACK_PAUSED = "rollback-paused"
-    """A rollback has failed and is paused."""
+    """A rollback has failed and is paused. This ends once all tasks have run with its spec for 30 s."""
     STOPPING = "stopping"
     """`pyswarm stop` has stopped the service, but some of its tasks have not ended yet."""
     STOPPED = "stopped"
@@ -135,7 +135,7 @@ def status_of(view: View, service: Service, now: int) -> ServiceStatus:
     if service.spec.mode.is_job or (slots and done == total and all(is_dead(slot.task) for slot in slots)):
         counts = counts._replace(desired=max(0, min(counts.desired, total - done)))
     return ServiceStatus(
-        _phase(service, slots, done, total),
+        _phase(view, service, slots, done, total, now),
         counts,
         done,
         total,
@@ -159,10 +159,10 @@ def _total(service: Service, slots: Sequence[Slot]) -> int:
     return service.spec.completions if service.spec.mode is ServiceMode.REPLICATED_JOB else len(slots)
 
 
-def _phase(service: Service, slots: Sequence[Slot], done: int, total: int) -> Phase:
+def _phase(view: View, service: Service, slots: Sequence[Slot], done: int, total: int, now: int) -> Phase:
     if service.trial is not None and not service.trial.is_switch:
         return Phase.CANARY
-    if phase := _OF_UPDATES.get(state_of(service)):
+    if (phase := _OF_UPDATES.get(state_of(service))) and not has_recovered(view, service, now):
         return phase
     if service.cron is not None and not service.cron.is_running:
         return Phase.SCHEDULED

@@ -92,6 +92,8 @@ def row_of(cluster: Cluster, service: api.Service) -> Row:
     text, tone = _UPDATES.get(state, ("", ""))
     if state == "rollback_completed" and not status.get("UpdateFailure"):
         tone = "idle"  # it was requested. If a release has done so, that release has the warning
+    if state == "rollback_paused" and status["Phase"] == "running":  # its tasks have recovered
+        text, tone = _UPDATES["rollback_completed"]
     if service.get("Canary"):
         text = step_text(service["Canary"])
     elif status["Phase"] in _IN_PROGRESS:

@@ -26,6 +26,7 @@ from core.model import (
     UpdateOrder,
     UpdateState,
 )
+from manager.diagnosis import Code, Phase, status_of
 from manager.orchestrator.update_status import state_of
 from tests.support.memory.small_cluster import SmallCluster, spec
 from tests.support.memory.updating import new_tasks, status
@@ -363,6 +364,25 @@ def test_UPD_07_failed_rollback_is_paused_and_not_rolled_back(cluster: SmallClus
     assert status(cluster, service) == (UpdateState.ROLLBACK_PAUSED, message)
     run(cluster, service, lambda task: True)
     assert status(cluster, service) == (UpdateState.ROLLBACK_PAUSED, message)
+
+
+def test_paused_rollback_needs_no_attention_once_its_tasks_keep_running(cluster: SmallCluster) -> None:
+    service = start_update(cluster, 1, UpdateConfig(failure_action=FailureAction.ROLLBACK), RestartPolicy())
+    cluster.run_agents()
+    for _ in ("update", "rollback"):
+        (task,) = cluster.running(service.id)
+        cluster.report(task.id, TaskState.FAILED)
+        cluster.run_agents()
+    cluster.wait(10)
+    cluster.run_agents()
+
+    def shown() -> tuple[Phase, bool]:
+        found = status_of(cluster.store, cluster.store.service(service.id), cluster.now)
+        return found.phase, any(item.is_problem and item.code is Code.UPDATE for item in found.findings)
+
+    assert shown() == (Phase.ROLLBACK_PAUSED, True)
+    cluster.wait(30)
+    assert shown() == (Phase.RUNNING, False)
 
 
 def test_failed_update_without_a_previous_spec_is_paused(cluster: SmallCluster) -> None:

@@ -2,13 +2,13 @@
 
 from collections.abc import Iterator, Sequence
 
-from core.model import Availability, Node, Service, ServiceMode, Silence, Task
+from core.model import Availability, Node, Role, Service, ServiceMode, Silence, Task
 from core.settings.stops import StopReason, stop_text
 from manager.diagnosis.placement import is_on_down_node, is_waiting
 from manager.orchestrator.moves import reason_to_replace
 from manager.queries.bindings import stays_with_data
 from manager.queries.conditions import serves
-from manager.queries.finding import Code, Finding, Severity, whole_seconds
+from manager.queries.finding import Code, Finding, Remedy, Severity, whole_seconds
 from manager.queries.last_servers import has_extended_grace
 from manager.queries.nodes import end_of_silence, hostname_of, reports_engine_error
 from manager.queries.tasks import holds_slot, host_of, is_dirty, is_unplaceable, label_of, neighbours, service_for
@@ -79,19 +79,30 @@ def _on_down_node(view: View, service: Service, task: Task, node: Node, now: int
         return Finding(Code.NODE, Severity.NOTE, f"task {label} {clients} its node is down")
     if service.spec.mode is not ServiceMode.GLOBAL and node.status.silence and may_still_run(view, task):
         message = f"task {label} may still run, although its node is down"
-        return Finding(Code.NODE, Severity.WARNING, message, _what_follows(view, task, node, now))
+        words, command = _advice_on_wait(view, task, node, now)
+        return Finding(Code.NODE, Severity.WARNING, message, words, command=command)
     return None
 
 
-def _what_follows(view: View, task: Task, node: Node, now: int) -> str:
+def _advice_on_wait(view: View, task: Task, node: Node, now: int) -> Remedy:
+    """Return what follows, and how to end a wait of minutes. A drain does not end it."""
     if stays_with_data(view, task):
-        return "it keeps its clients, and stays with its data"
-    wait = time_left(view, node, silence_endured_by(view, task), now)
+        return Remedy("it keeps its clients, and stays with its data")
+    silence = silence_endured_by(view, task)
+    words = f"it waits for the node {time_left(view, node, silence, now)}{_what_follows(view, task)}"
+    if silence is not Silence.LONG:
+        return Remedy(words)
+    first = "" if node.role is Role.WORKER else "demote it, and then "
+    words += f". If {hostname_of(node)} is gone for good, {first}end the wait"
+    return Remedy(words, f"pyswarm node rm {node.id}")
+
+
+def _what_follows(view: View, task: Task) -> str:
     if runs_to_its_end(view, task):
-        return f"it waits for the node {wait}; after that, its result counts as unknown"
+        return "; after that, its result counts as unknown"
     if has_unnamed_data(view, task):
-        return f"it waits for the node {wait}; after that, it starts without the data of its unnamed volumes"
-    return f"it waits for the node {wait}, so that it does not run twice"
+        return "; after that, it starts without the data of its unnamed volumes"
+    return ", so that it does not run twice"
 
 
 def time_left(view: View, node: Node, silence: Silence, now: int) -> str:

@@ -15,6 +15,7 @@ from core.model import (
     Placement,
     RestartCondition,
     RestartPolicy,
+    Role,
     ServiceMode,
     Task,
     TaskState,
@@ -22,6 +23,7 @@ from core.model import (
 )
 from core.settings.releases import Cause, State
 from core.settings.volumes import HOMES
+from manager.control.nodes import remove_node
 from manager.control.validation.cluster import validate_cluster_spec
 from manager.diagnosis import of_service
 from manager.dispatcher.nodes import Machine, register
@@ -71,6 +73,15 @@ class Stalling(Site):
         return "\n".join(
             f"{item.message}; {item.advice}" for item in of_service(self.store, self.named(name), self.now)
         )
+
+    def follow_advice(self, name: str) -> None:
+        """Remove the node that the service's finding names, without `--force`."""
+        (finding,) = (item for item in of_service(self.store, self.named(name), self.now) if item.command)
+        node_id = finding.command.removeprefix("pyswarm node rm ")
+        if "demote it" in finding.remedy:
+            self.change_node(node_id, spec=NodeSpec(role=Role.WORKER), role=Role.WORKER)
+        self.write(lambda tx: remove_node(tx, node_id, False, (), self.now))
+        self.run(15)
 
 
 def web(image: str = "web:1", replicas: int = 1, **fields):
@@ -265,6 +276,15 @@ def test_migration_whose_end_is_unknown_fails_its_release_and_is_not_repeated(is
     site.resume(task.node_id)
     site.run(60)
     assert site.started.count(("migrate", "m:30")) == 1
+
+
+@pytest.mark.parametrize("is_job", [False, True])
+def test_advice_ends_the_wait_of_a_migration(is_job: bool):
+    site, _ = migrating(is_job)
+    site.run(30)
+    site.follow_advice("migrate")
+    assert "may still run" not in site.findings("migrate")
+    assert release_of(site, 2).cause.code == Cause.ONE_SHOT_FAILED
 
 
 def test_errors_during_a_silence_prolong_the_watch_and_revert_nothing():

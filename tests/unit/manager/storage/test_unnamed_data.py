@@ -91,6 +91,15 @@ def test_slot_waits_five_minutes_for_the_node_with_its_data(has_ended):
     assert (task.status.state, task.node_id == first.node_id) == (TaskState.RUNNING, False)
 
 
+def test_advice_ends_the_wait_for_the_node_with_the_data():
+    site, first = with_upload()
+    site.stall(first.node_id)
+    site.run(30)
+    site.follow_advice("web")
+    (task,) = map(site.task, site.wanted("web"))
+    assert (task.status.state, task.node_id == first.node_id) == (TaskState.RUNNING, False)
+
+
 EMPTY, SNAPSHOT, WRITTEN = {}, {"is_written": True, "is_snapshot": True}, {"is_written": True}
 
 

@@ -91,8 +91,7 @@ class Convergence:
         monitor = 0 if not status["Total"] and self.has_stopped() else _monitor(service)
         remaining = monitor - (now - self._converged_at)
         if remaining > 0 or status["Phase"] not in _SETTLED:
-            seconds = max(math.ceil(remaining), 1)
-            return Report([Line(VERIFY, f"Waiting {seconds} seconds to verify that tasks are stable...")])
+            return Report([Line(VERIFY, _countdown(remaining), logged=_countdown(monitor))])
         return Report([Line(VERIFY, f"Service {self.reference} converged")], done=True)
 
     def _of_canary(self, service: api.Service, status: api.ServiceStatus) -> Report | None:
@@ -105,6 +104,10 @@ class Convergence:
         self._canary, self._converged_at = template, None
         awaited = f"; waiting for {status['Awaits']}" if status.get("Awaits") else ""
         return Report([Line(OVERALL, progress_of(service["Canary"]) + awaited)])
+
+
+def _countdown(seconds: float) -> str:
+    return f"Waiting {max(math.ceil(seconds), 1)} seconds to verify that tasks are stable..."
 
 
 def _final_failure(status: api.ServiceStatus) -> str:

@@ -11,7 +11,7 @@ from core.errors import Unavailable
 from core.model import LogLine, PortError
 from core.settings.port_handover import STILL_BOUND, TAKEN_OVER
 from pyswarm.client.migration.handover import are_free, takeover_on
-from tests.support.commands.docker_cli import DockerCli, Result
+from tests.support.commands.docker_cli import DockerCli
 from tests.support.commands.pyswarm_cli import COMMAND, PyswarmCli
 from tests.support.fakes.fake_node import FakeNode
 from tests.support.memory.memory_cluster import START, MemoryCluster
@@ -32,7 +32,7 @@ def pyswarm(socket_path) -> PyswarmCli:
 
 
 async def test_create_waits_until_the_tasks_are_stable(docker, pyswarm, cluster):
-    """The command counts down 5 seconds while it watches the tasks. On a slow machine, it may skip some numbers."""
+    """Without a terminal, only the first line of Docker's countdown is printed."""
     theirs, ours = await asyncio.gather(
         docker("service", "create", "--name", "theirs", "--replicas", "2", "busybox"),
         pyswarm("service", "create", "--name", "ours", "--replicas", "2", "busybox"),
@@ -40,24 +40,11 @@ async def test_create_waits_until_the_tasks_are_stable(docker, pyswarm, cluster)
     service_id = cluster.store.service_by_name("ours").id
     created, progress, *waiting, end = ours.lines
     assert (created, progress) == (service_id, "overall progress: 2 out of 2 tasks")
-    assert waiting == [
-        f"verify: Waiting {seconds} seconds to verify that tasks are stable..." for seconds in countdown(ours)
-    ]
+    assert waiting == ["verify: Waiting 5 seconds to verify that tasks are stable..."]
     assert end == f"verify: Service {service_id} converged"
-    for result in (ours, theirs):
-        assert countdown(result) == sorted({5, *countdown(result)}, reverse=True)
     # Docker's command repeats its lines at every poll, and prints empty lines first.
     repeated = theirs.stdout.replace(cluster.store.service_by_name("theirs").id, service_id)
-    assert set(without_seconds(ours.stdout)) <= set(without_seconds(repeated))
-
-
-def countdown(result: Result) -> list[int]:
-    """Return the seconds that the output counts down, without repetitions."""
-    return list(dict.fromkeys(int(seconds) for seconds in re.findall(r"Waiting (\d+) seconds", result.stdout)))
-
-
-def without_seconds(text: str) -> list[str]:
-    return re.sub(r"Waiting \d+ seconds", "Waiting seconds", text).splitlines()
+    assert set(ours.lines) <= set(repeated.splitlines())
 
 
 async def test_quiet_prints_no_progress(pyswarm, cluster):

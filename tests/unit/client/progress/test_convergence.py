@@ -61,12 +61,14 @@ def test_service_converges_after_the_monitoring_period(status):
     assert texts(report)[-1] == "verify: Service web converged"
 
 
-def test_remaining_seconds_are_counted_down(status):
+def test_remaining_seconds_are_counted_down_only_on_a_terminal(status):
     convergence, display, running = Wait(status), PlainLines(), [task(1, "running")]
-    written = [display.text_of(convergence.report(service(1), running, NODES, poll / 5).lines) for poll in range(26)]
+    reports = [convergence.report(service(1), running, NODES, poll / 5) for poll in range(26)]
+    assert [texts(report)[-1].split()[2] for report in reports[:25:5]] == ["5", "4", "3", "2", "1"]
+    written = [display.text_of(report.lines) for report in reports]
     assert "".join(written).splitlines() == [
         "overall progress: 1 out of 1 tasks",
-        *(f"verify: Waiting {seconds} seconds to verify that tasks are stable..." for seconds in (5, 4, 3, 2, 1)),
+        "verify: Waiting 5 seconds to verify that tasks are stable...",
         "verify: Service web converged",
     ]
 

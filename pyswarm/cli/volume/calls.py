@@ -1,11 +1,15 @@
 """The API calls and the arguments that the volume commands share."""
 
+import os
 from collections.abc import Iterable
 
 import click
 
+from core.errors import InvalidArgument
 from pyswarm.cli.output.printing import print_once, print_warnings
 from pyswarm.cli.parsing.completion import complete_names
+from pyswarm.cli.parsing.short_names import project_stack
+from pyswarm.client.compose.discovery import may_be_in_project
 from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.errors import unless_not_found
 from pyswarm.client.hazards import check_change
@@ -35,6 +39,21 @@ def read_volume(client: Client, name: str) -> api.Volume:
 def find_volume(client: Client, name: str) -> api.Volume | None:
     """Return the volume, or None if the cluster has no volume of this name."""
     return unless_not_found(read_volume, client, name)
+
+
+def full_volume_name(client: Client, name: str) -> str:
+    """Return `shop_data` for `data` in the folder of the project shop, if only the former volume exists.
+
+    Commands that replace or delete data do not use this: their users must name the volume in full.
+    """
+    if not may_be_in_project(os.environ) or find_volume(client, name):
+        return name
+    try:
+        stack = project_stack()
+    except InvalidArgument:  # the name may be that of a removed volume, which needs no project
+        return name
+    full = f"{stack}_{name}"
+    return full if stack and find_volume(client, full) else name
 
 
 def send(client: Client, name: str, action: str, **fields: object) -> api.Volume:

@@ -15,6 +15,7 @@ from pyswarm.cli.parsing.completion import complete_nodes
 from pyswarm.cli.volume.calls import (
     complete_targets,
     find_volume,
+    full_volume_name,
     node_is_off_option,
     print_problems,
     read_volume,
@@ -79,6 +80,7 @@ def move(client: Client, name: str, node: str, cancel: bool, force: bool, detach
 @_detach_option
 @pass_waiting_client
 def backup(client: Client, name: str, detach: bool) -> None:
+    name = full_volume_name(client, name)
     started = send(client, name, "backup")
     if detach:
         print_text(name)

@@ -10,7 +10,7 @@ from core.units import format_duration, format_size
 from pyswarm.cli.output.printing import aligned, inspect_each, label_lines
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import inspect_format_option, pretty_option
-from pyswarm.cli.volume.calls import read_volume, volumes_argument
+from pyswarm.cli.volume.calls import full_volume_name, read_volume, volumes_argument
 from pyswarm.client.connection import Client
 from pyswarm.client.formatting import ago, local_time
 from pyswarm.client.texts.volumes import pause_of, readability_of, status_of
@@ -24,6 +24,7 @@ from pyswarm.common import api
 @inspect_format_option
 @click.pass_obj
 def inspect(client: Client, names: tuple[str, ...], pretty: bool, template: str) -> None:
+    names = tuple(full_volume_name(client, name) for name in names)
     inspect_each(names, partial(read_volume, client), template, partial(pretty_volume, now=time.time()), pretty)
 
 

@@ -12,7 +12,14 @@ from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import filter_option, filters_of, format_option, quiet_option
 from pyswarm.cli.parsing.short_names import with_full_names
-from pyswarm.cli.volume.calls import TARGETS, complete_targets, print_problems, read_volume, volume_argument
+from pyswarm.cli.volume.calls import (
+    TARGETS,
+    complete_targets,
+    full_volume_name,
+    print_problems,
+    read_volume,
+    volume_argument,
+)
 from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.errors import NOT_FOUND, ApiError
 from pyswarm.client.formatting import ago, local_time, natural_sort_key, seconds_of
@@ -75,10 +82,12 @@ def _row(volume: api.Volume, now: float) -> Row:
 @quiet_option
 @click.pass_obj
 def list_backups(client: Client, name: str, target: str, template: str, quiet: bool) -> None:
-    if target:
-        if not _list_stored_backups(client, name, [target], template, quiet):
+    if target:  # a removed volume with this exact name wins, so that its backups can be listed in any folder
+        names = dict.fromkeys((name, full_volume_name(client, name)))
+        if not any(_list_stored_backups(client, each, [target], template, quiet) for each in names):
             raise click.ClickException(f"this manager finds no backups of volume {name} on {target}")
         return
+    name = full_volume_name(client, name)
     try:
         volume = read_volume(client, name)
     except ApiError as error:

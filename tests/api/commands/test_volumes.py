@@ -186,6 +186,16 @@ async def test_restore_says_that_a_completed_migration_does_not_run_again(pyswar
     assert "migrate has completed, and does not run again" in restored.stderr
 
 
+async def test_short_name_works_in_the_projects_folder_unless_data_is_replaced(pyswarm, nodes, tmp_path, monkeypatch):
+    await add_backups(pyswarm)
+    (tmp_path / "compose.yaml").write_text("name: shop\nservices: {db: {image: db}}")
+    monkeypatch.chdir(tmp_path)
+    assert (await nodes.run("volume backup data")).exit == 0
+    assert (await pyswarm("volume", "backups", "-q", "data")).stdout == "4f2a9c1e\n"
+    assert (await pyswarm("volume", "inspect", "--format={{.Name}}", "data")).stdout == "shop_data\n"
+    assert (await pyswarm.run("volume", "forget", "data")).exit == 1
+
+
 async def test_backup_is_listed_and_restored_after_the_loss_of_the_node(pyswarm, nodes):
     assert "outside the cluster" in (await add_backups(pyswarm)).stderr
     assert (await nodes.run("volume backup shop_data")).exit == 0

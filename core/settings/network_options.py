@@ -6,6 +6,11 @@ ENCRYPTED = "encrypted"
 """The network option that encrypts the packets between nodes."""
 MTU = "com.docker.network.driver.mtu"
 """The network option that sets the MTU in bytes."""
+LAN_DRIVERS = ("macvlan", "ipvlan")
+NO_LAN_ADDRESSES = (
+    "tasks cannot have their own addresses in the hosts' LAN: publish their ports, or use the host's network. See "
+    "docs/reference/networks.md#addresses-in-the-lan"
+)
 
 
 def is_encrypted(options: Mapping[str, str]) -> bool:

@@ -6,7 +6,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 
 from core.errors import InvalidArgument, PermissionDenied
 from core.model import NetworkSpec, Subnet
-from core.settings.network_options import ENCRYPTED, MTU, encryption_of
+from core.settings.network_options import ENCRYPTED, LAN_DRIVERS, MTU, NO_LAN_ADDRESSES, encryption_of
 from manager.control.validation.checks import check_size
 
 DRIVER = "overlay"
@@ -39,7 +39,8 @@ def validate_network_spec(spec: NetworkSpec) -> None:
             "with a letter or a digit"
         )
     if spec.driver != DRIVER:
-        raise InvalidArgument(f"network driver {spec.driver!r} is not supported in a cluster: use {DRIVER}")
+        advice = f", where {NO_LAN_ADDRESSES}" if spec.driver in LAN_DRIVERS else f": use {DRIVER}"
+        raise InvalidArgument(f"network driver {spec.driver!r} is not supported in a cluster{advice}")
     if spec.ipv6 and spec.ingress:
         raise InvalidArgument("the ingress network has IPv4 addresses only: leave IPv6 out")
     if spec.ipam_driver not in ("", "default") or spec.ipam_options:

@@ -7,6 +7,7 @@ from typing import NamedTuple
 from core.errors import InvalidArgument, PermissionDenied
 from core.host_addresses import PortHolders, with_address
 from core.settings.labels import STACK
+from core.settings.network_options import LAN_DRIVERS, NO_LAN_ADDRESSES
 from core.settings.teams import stack_of
 from pyswarm.client.compose.differences import lost_volumes, short_starts, unexpected_restarts
 from pyswarm.client.compose.document import Table
@@ -208,13 +209,17 @@ def _check_owner(client: Client, stack: Stack, name: str, intent: str) -> None:
 def _check_external(client: Client, stack: Stack, desired: DesiredStack) -> None:
     needed = _external(stack.networks, "networks", desired.name)
     if used := needed.keys() & set(desired.external_networks) - {"host", "bridge"}:
-        scopes = {network["Name"]: network["Scope"] for network in client.get("/networks")}
-        for network in sorted(used):
-            if scopes.get(network) != "swarm":
-                needed[network].fail(
+        existing = {network["Name"]: network for network in client.get("/networks")}
+        for name in sorted(used):
+            network = existing.get(name)
+            if network is not None and network["Driver"] in LAN_DRIVERS:
+                needed[name].fail("external", f'"{name}" is a {network["Driver"]} network, but {NO_LAN_ADDRESSES}')
+            if network is None or network["Scope"] != "swarm":
+                needed[name].fail(
                     "external",
-                    f'network "{network}" is declared as external, but could not be found. You need to create a '
-                    f"swarm-scoped network before the stack is deployed: pyswarm network create {network}",
+                    f'network "{name}" is declared as external, but could not be found. You need to create a '
+                    "swarm-scoped network before the stack is deployed. If it only connects containers (macvlan is "
+                    f"not supported), create an overlay network: pyswarm network create {name}",
                 )
     for noun in NOUNS:
         needed = _external(getattr(stack, f"{noun}s"), f"{noun}s", desired.name)

@@ -15,6 +15,7 @@ from core.model import (
     Subnet,
     Task,
 )
+from core.settings.network_options import LAN_DRIVERS
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_zero
 from pyswarm.daemon.wire.fields import Fields
@@ -27,14 +28,16 @@ _IPAM = "default"
 
 def read_network_spec(body: object) -> NetworkSpec:
     fields = Fields(body)
-    fields.refuse("ConfigOnly", "ConfigFrom")
+    driver = fields.text("Driver") or "overlay"
+    if driver not in LAN_DRIVERS:  # the error about such a driver names the alternatives
+        fields.refuse("ConfigOnly", "ConfigFrom")
     if fields.maybe_flag("EnableIPv4") is False:
         raise InvalidArgument("EnableIPv4 cannot be false: the cluster's networks use IPv4")
     ipam = fields.child("IPAM")
     return NetworkSpec(
         name=fields.text("Name"),
         labels=fields.labels("Labels"),
-        driver=fields.text("Driver") or "overlay",
+        driver=driver,
         options=fields.labels("Options"),
         internal=fields.flag("Internal"),
         attachable=fields.flag("Attachable"),

@@ -10,6 +10,7 @@ from core.model import NetworkPeer, NetworkReference, NetworkService, NetworkSet
 from pyswarm.daemon.node_api import InitRequest, JoinRequest
 from pyswarm.daemon.proxy import engine_networks
 from tests.support.commands.docker_cli import DockerCli
+from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.fakes.fake_engine import FakeEngine
 from tests.support.memory.memory_cluster import START, MemoryCluster
 from worker.network.engine import LABEL
@@ -104,6 +105,16 @@ async def test_networks_of_engine_and_cluster_cannot_have_the_same_name(docker, 
     refused = await docker.run("service", "create", "-d", "--network", "mine", "busybox")
     assert "services cannot use a node's own network mine" in refused.stderr
     assert "network none not found" in (await docker.run("service", "create", "--network", "none", "busybox")).stderr
+
+
+async def test_refusal_of_macvlan_names_the_alternatives(docker, cluster, engine: FakeEngine, socket_path):
+    flags = ("--driver", "macvlan", "--scope", "swarm", "--config-from", "parent")
+    assert "publish their ports, or use the host" in (await docker.run("network", "create", *flags, "lan")).stderr
+    engine.responses = {"/networks": [network("lan", "d" * 64, Driver="macvlan")]}
+    file = "services: {dns: {image: dns, networks: [lan]}}\nnetworks: {lan: {external: true}}"
+    refused = await PyswarmCli(socket_path).run("stack", "plan", "--resolve-image=never", "-c-", "home", stdin=file)
+    assert '"lan" is a macvlan network, but tasks cannot' in refused.stderr
+    assert "network create" not in refused.stderr
 
 
 async def test_unknown_network_of_a_service_suggests_a_similar_one(docker, cluster):

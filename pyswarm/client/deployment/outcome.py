@@ -72,12 +72,13 @@ def await_outcome(
     return {name: Verification.of(items) for name, items in found.items()}
 
 
-def errors_of(client: Client, names: Sequence[str]) -> list[str]:
-    """Return the first error of each service whose tasks do not serve."""
-    lines = []
+def errors_of(client: Client, names: Sequence[str]) -> dict[str, str]:
+    """Return a line with the first error of each service whose tasks do not serve, by the service's name."""
+    lines = {}
     for name, findings in _read(client, names).items():
         errors = [item for item in findings if item["Severity"] == ERROR and item["Kind"] in _OF_AN_OUTAGE]
-        lines += [f"{name}: {item['Message']}" for item in errors[:1]]
+        if errors:
+            lines[name] = f"{name}: {errors[0]['Message']}"
     return lines
 
 

@@ -1,12 +1,13 @@
 """Shows a release until it has ended. The leader decides how it ends, whether or not a client waits."""
 
 import time
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import TypeVar
 
 from core.clock import SECOND
+from core.settings.paths import is_data
 from core.settings.releases import ACTIVE, Action, Cause, Progress, Revert, State
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.deployment.explanations import failure_reasons
@@ -37,8 +38,8 @@ T = TypeVar("T")
 class ReleaseFailed(OperationFailed):
     """The release has ended without success."""
 
-    def __init__(self, release: api.Release, errors: Sequence[str] = ()) -> None:
-        super().__init__("\n".join(ending(release, errors)))
+    def __init__(self, release: api.Release, errors: Sequence[str] = (), mounted: Sequence[str] = ()) -> None:
+        super().__init__("\n".join(ending(release, errors, mounted)))
         self.is_reverted = release["State"] == State.REVERTED
 
 
@@ -56,6 +57,7 @@ class ReleaseWait:
         self._advice = f"Check it with `pyswarm stack releases {stack}`, or end it with `pyswarm stack cancel {stack}`."
         self._details: dict[str, ServiceProgress] = {}
         self._has_ended = False
+        self._was_live = False
 
     def run(self, release: api.Release | None, others: Sequence[str] = ()) -> None:
         """Wait for `release`, which is None if nothing changes. An interrupt ends the wait, but not the release.
@@ -96,7 +98,9 @@ class ReleaseWait:
             if "Cause" in release:
                 for line in self._retried(partial(kills_in, self._client, release)):
                     self._reporter.warn(line)
-                raise ReleaseFailed(release, self._errors_after_revert(release))
+                errors = self._errors_after_revert(release)
+                broken = [release["RevertCause"].get("Service", "")] if "RevertCause" in release else list(errors)
+                raise ReleaseFailed(release, list(errors.values()), self._mounted_by(broken))
             self._report_evidence(release)
         self._report_outcome(release, names, unchanged)
 
@@ -142,9 +146,16 @@ class ReleaseWait:
             self._reporter.status(next(ending(release)))
         conclude(self._stack, found, self._reporter)
 
-    def _errors_after_revert(self, release: api.Release) -> list[str]:
+    def _mounted_by(self, names: Iterable[str]) -> list[str]:
+        """Return the nodes' paths that the earlier versions of these services mount in place."""
+        specs = (self._before[name]["Spec"] for name in names if name in self._before)
+        mounts = (mount for spec in specs for mount in spec["TaskTemplate"]["ContainerSpec"].get("Mounts") or ())
+        paths = {mount["Source"] for mount in mounts if mount.get("Type") == "bind" and not mount.get("Files")}
+        return sorted(filter(is_data, paths))
+
+    def _errors_after_revert(self, release: api.Release) -> dict[str, str]:
         if release["State"] != State.REVERTED:
-            return []
+            return {}
         names = [item["Name"] for item in release["Services"] if not (item.get("OneShot") or "NotReverted" in item)]
         return self._retried(lambda: errors_of(self._client, names))
 
@@ -158,6 +169,7 @@ class ReleaseWait:
         begin = time.monotonic()
         limit = self._options.timeout if release["Revert"] == Revert.NEVER else 0  # else it is the leader's deadline
         for found in self._polls(release):
+            self._was_live |= _is_live(found)
             if or_live and _is_live(found):
                 show([Line(item["Name"], _live_text(item)) for item in found["Services"] if "Progress" in item])
                 break
@@ -257,6 +269,13 @@ class ReleaseWait:
             self._details[name] = detail
         return self._details[name]
 
+    def _has_served(self, release: api.Release) -> bool:
+        """Return whether the failed release is known to have served. It no longer says whether its watch had begun."""
+        code = release["Cause"]["Code"]
+        if code in (Cause.ERRORS, Cause.CANARY_FAILED):
+            return True
+        return self._options.is_safe and self._was_live and code in (Cause.TASK_FAILED, Cause.OUT_OF_MEMORY)
+
     def _cause_lines(self, release: api.Release) -> Iterator[str]:
         """Yield why the release has failed, with the last output of the task that has caused it."""
         cause = release["Cause"]
@@ -264,7 +283,10 @@ class ReleaseWait:
             yield cause_of(cause)
             return
         subject = f"Release {release['Number']} of {self._stack}" if self._options.is_safe else self._stack
-        yield not_up(subject, self._options.timeout if cause["Code"] == Cause.DEADLINE else None)
+        if self._has_served(release):
+            yield f"{subject} came up, but then failed:"
+        else:
+            yield not_up(subject, self._options.timeout if cause["Code"] == Cause.DEADLINE else None)
         yield cause_of(cause)
         if cause["Code"] == Cause.NO_PROGRESS and self._options.is_safe:
             yield "    if it only needs more time, pass a longer --timeout"

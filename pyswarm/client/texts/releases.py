@@ -174,10 +174,11 @@ def spared_lines(release: api.Release) -> Iterator[str]:
             yield f"Not undone: {item['Name']} ({_SPARED.get(reason, reason)})"
 
 
-def ending(release: api.Release, errors: Sequence[str] = ()) -> Iterator[str]:
+def ending(release: api.Release, errors: Sequence[str] = (), mounted: Sequence[str] = ()) -> Iterator[str]:
     """Yield the lines that say how a release has ended, and which state the stack has.
 
-    `errors` are those that the stack's services have after a revert.
+    `errors` are those that the stack's services have after a revert. `mounted` are the nodes' paths of the
+    services whose earlier versions fail too.
     """
     stack = release["Stack"]
     name = f"Release {release['Number']}"
@@ -199,6 +200,7 @@ def ending(release: api.Release, errors: Sequence[str] = ()) -> Iterator[str]:
         if errors:
             yield f"{name} was {verb}, but the earlier version does not work either:"
             yield from (f"    {error}" for error in errors)
+            yield from _not_restored(mounted)
         elif stopped:
             yield f"{name} was {verb}. Stopped as before: {', '.join(sorted(stopped))}"
         elif release.get("Previous"):
@@ -208,6 +210,7 @@ def ending(release: api.Release, errors: Sequence[str] = ()) -> Iterator[str]:
         return
     if failure := release.get("RevertCause"):
         yield f"The revert has failed too: {cause_of(failure)}"
+        yield from _not_restored(mounted)
     elif release["Cause"]["Code"] == Cause.BACKUP_FAILED:
         yield f"{name} failed before it changed any service"
         return
@@ -222,6 +225,11 @@ def ending(release: api.Release, errors: Sequence[str] = ()) -> Iterator[str]:
         return
     existed = any(item["Action"] != Action.CREATE for item in release["Services"])
     yield f"{name} failed. {what_stays(stack, existed)}"
+
+
+def _not_restored(mounted: Sequence[str]) -> Iterator[str]:
+    if mounted:
+        yield f"A revert does not restore mounted files. If you have changed one, undo that: {', '.join(mounted)}"
 
 
 def not_deployed(stack: str, existed: bool) -> str:

@@ -280,6 +280,8 @@ class InstantAgents:
         """The status of each container that starts."""
         self.kills_tasks = False
         """Whether the tasks do not stop within their grace period."""
+        self.crashes: set[str] = set()
+        """The images whose tasks fail at their start. Limit their restarts, or the cluster never settles."""
         self.image_errors: dict[str, str] = {}
         """By node id: why the node cannot store images."""
 
@@ -308,6 +310,8 @@ class InstantAgents:
         if state is TaskState.SHUTDOWN and self.kills_tasks:
             container = replace(self.container, exit_code=137, killed_after=grace_period(task.spec.container))
         status = TaskStatus(now, state, _MESSAGES[state], container=container)
+        if state is TaskState.RUNNING and task.spec.container.image in self.crashes:
+            status = replace(status, state=TaskState.FAILED, err="task: non-zero exit (1)")
         tx.update(replace(task, status=status))
 
 

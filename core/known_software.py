@@ -50,6 +50,7 @@ STORES = (
     Software("OpenSearch", images=("opensearch",)),
     Software("ClickHouse", images=("clickhouse", "clickhouse-server")),
     Software("InfluxDB", images=("influxdb",), setup_ports=(9999,)),
+    Software("Prometheus", images=("prometheus",)),
     Software("Redis", (6379,), ("redis", "valkey", "keydb")),
     Software("Memcached", (11211,), ("memcached",)),
     Software("RabbitMQ", (5672,), ("rabbitmq",), early_ports=(4369, 25672, 15672, 15692), needs_hostname=True),

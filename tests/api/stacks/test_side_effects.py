@@ -46,7 +46,7 @@ async def test_outages_of_restarted_services_are_announced_with_advice(stack, cl
     await cluster.write(lambda tx: tx.update(replace(api, status=status)))
 
     (db,) = outages(await stack("plan", SHOP.replace("%s", "1"), word="two"))
-    assert db.startswith("! shop_db is down while it restarts: volume shop_data allows one writer")
+    assert db == "! shop_db is down while it restarts: volume shop_data allows one writer"
     for command in ("plan", "deploy"):
         assert sorted(outages(await stack(command, SHOP.replace("%s", "2")))) == [
             "! shop_api is down while it restarts: it names no port, so it may be a worker that must not run twice. "

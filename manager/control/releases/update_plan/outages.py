@@ -104,6 +104,8 @@ def _obstacles(change: GroupChange, plan: UpdatePlan) -> list[Obstacle]:
     if plan.lacks_room:
         return [Obstacle(plan.why, plan.key, f"Add a node, or lower `{plan.key}`")]
     obstacles = list(dict.fromkeys(obstacles_of(change)))
+    if any(item.is_stateful and not item.advice for item in obstacles):  # no setting lets a database run twice
+        return [obstacles[0]._replace(advice="")]
     # That a service with a volume is also a database needs no line. Nor should a database be told to name its port.
     return [item for item in obstacles if item.is_stateful == obstacles[0].is_stateful]
 

@@ -3,7 +3,7 @@
 import ssl
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from email.utils import parsedate_to_datetime
 from functools import lru_cache
 from typing import Any, NamedTuple
@@ -133,9 +133,14 @@ class Authority:
             request = _NewOrder(identifiers=[messages.Identifier(typ=messages.IDENTIFIER_FQDN, value=name)])
             if replaced and "renewalInfo" in directory.to_partial_json():
                 # The authority refuses this if another order has replaced the chain, or another account has ordered it.
-                with suppress(messages.Error, errors.ConflictError, ExtensionNotFound):
+                try:
                     renewal = request.update(replaces=_renewal_id(replaced))
                     return self._post(directory["newOrder"], renewal).headers["Location"]
+                except (errors.ConflictError, ExtensionNotFound):
+                    pass
+                except messages.Error as error:
+                    if self._is_temporary(error):
+                        raise
             return self._post(directory["newOrder"], request).headers["Location"]
 
     def read_order(self, url: str) -> OrderState:
@@ -244,14 +249,21 @@ class Authority:
             ) from None
 
     def _refusal(self, subject: str, error: messages.Error) -> Failure:
-        code = str(error.typ).rpartition(":")[2]
+        code = _code_of(error)
         message = _refusal_message(subject, error, code)
         wait = self.retry_after or (3600 if code == "rateLimited" else 0)
         if self._status == 404 or code == "orderNotReady":
             return NotFoundYet(Cause.UNAVAILABLE, message, wait, code)
-        is_temporary = self._status == 429 or self._status >= 500 or code in ("rateLimited", "badNonce")
-        cause = Cause.UNAVAILABLE if is_temporary else Cause.REFUSED
+        cause = Cause.UNAVAILABLE if self._is_temporary(error) else Cause.REFUSED
         return Failure(cause, message, wait, code)
+
+    def _is_temporary(self, error: messages.Error) -> bool:
+        """Return whether the latest response says that the same request may succeed later."""
+        return self._status == 429 or self._status >= 500 or _code_of(error) in ("rateLimited", "badNonce")
+
+
+def _code_of(error: messages.Error) -> str:
+    return str(error.typ).rpartition(":")[2]
 
 
 def _refusal_message(subject: str, error: messages.Error, code: str) -> str:

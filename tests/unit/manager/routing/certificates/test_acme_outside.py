@@ -236,13 +236,17 @@ async def test_a_retry_after_of_a_day_counts_only_for_an_outage_or_a_rate_limit(
     assert leader.certificate(SHOP).order is not None
 
 
+async def replaced_by(order_request):
+    payload = json.loads(base64.urlsafe_b64decode((await order_request.json())["payload"] + "=="))
+    return payload.get("replaces")
+
+
 @pytest.mark.parametrize("refusal", [None, (409, "alreadyReplaced"), (403, "unauthorized")])
 async def test_a_renewal_names_the_certificate_that_it_replaces_if_the_authority_accepts_that(leader, refusal):
     replaced, asked = [], []
 
     async def new_order(request):
-        payload = json.loads(base64.urlsafe_b64decode((await request.json())["payload"] + "=="))
-        replaced.append(payload.get("replaces"))
+        replaced.append(await replaced_by(request))
         return problem(*refusal, "not replaceable") if refusal and replaced[-1] else None
 
     async def renewal_information(request):
@@ -257,3 +261,22 @@ async def test_a_renewal_names_the_certificate_that_it_replaces_if_the_authority
     # The library computes the id for the renewal information. A request is repeated after a bad nonce.
     assert list(dict.fromkeys(replaced)) == [*asked, *([None] if refusal else [])]
     assert asked
+
+
+@pytest.mark.parametrize(("status", "code"), [(429, "rateLimited"), (503, "serverInternal")])
+async def test_a_renewal_that_meets_a_rate_limit_or_an_outage_waits_without_a_second_order(leader, status, code):
+    replaced = []
+
+    async def new_order(request):
+        replaced.append(await replaced_by(request))
+        response = problem(status, code, "come back later")
+        response.headers["Retry-After"] = "900"
+        return response
+
+    async with behind_proxy(leader) as handlers:
+        await issue_and_store(leader)
+        handlers["/order-plz"] = new_order
+        before = leader.clock.now()
+        failure = await leader.failure(SHOP)
+    assert [bool(name) for name in replaced] == [True]
+    assert failure.retry_at - before >= 900 * SECOND

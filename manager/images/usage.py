@@ -11,6 +11,7 @@ from core.docker.image_cache import ORIGIN
 from core.docker.images import (
     BUILD_INPUTS,
     CLUSTER_REGISTRY,
+    DEFAULT_TAG,
     KEPT_BUILDS,
     MIN_AGE,
     PROJECT_PATH,
@@ -18,6 +19,7 @@ from core.docker.images import (
     images_of,
     is_cluster_image,
     reference_of,
+    split_reference,
     without_tag,
 )
 from core.model import Image, Release, Router, Service, TaskSpec
@@ -166,6 +168,7 @@ def _uses(view: View) -> Iterator[_Use]:
     for router in view.all(Router):
         if is_cluster_image(router.spec.image):
             yield _Use(without_tag(router.spec.image), "the router's settings")
+        yield from (_Use(reference, "the DNS-01 job") for reference in _named(view, router.spec.acme.dns_image))
     needs = {release.id: _need_of_release(view, release) for release in view.all(Release)}
     for pin, release in pins(view):
         yield _Use(pin, f"release {release.number} of stack {release.stack}", needs[release.id])
@@ -189,6 +192,16 @@ def _need_of_release(view: View, release: Release) -> Need:
 def _references(view: View, spec: TaskSpec) -> list[str]:
     cached = cached_for(view, spec)
     return [*images_of(spec), *(() if cached is None else (reference_of(cached.spec),))]
+
+
+def _named(view: View, image: str) -> list[str]:
+    """Return the reference of the stored image that a name with a tag or a digest means now, if there is one."""
+    if not is_cluster_image(image):
+        return []
+    name, tag, digest = split_reference(image)
+    if digest:
+        return [without_tag(image)]
+    return [reference_of(build.spec) for build in view.find(Image, "name", name) if (tag or DEFAULT_TAG) in build.tags]
 
 
 def _in_record(data: bytes) -> list[str]:

@@ -10,6 +10,7 @@ from core.clock import SECOND
 from core.docker.images import MAX_BLOBS, MIN_AGE, PROJECT_PATH, reference_of
 from core.errors import FailedPrecondition, ResourceExhausted
 from core.model import (
+    AcmeSettings,
     Availability,
     Blob,
     Config,
@@ -22,6 +23,7 @@ from core.model import (
     Placement,
     Platform,
     Role,
+    RouterSpec,
     TaskState,
 )
 from core.settings.labels import STACK, STACK_RECORD
@@ -33,6 +35,7 @@ from manager.images.holders import MAX_FAILED
 from manager.images.keeper import CLEAN_UP_DELAY
 from manager.images.orders import order_for, record_status
 from manager.images.usage import users_by_image
+from manager.routing.settings import change_router
 from pyswarm.daemon.metrics.images import image_metrics
 from tests.support.memory.small_cluster import SmallCluster, spec
 from tests.support.memory.stage import make_node
@@ -351,3 +354,21 @@ def test_metrics_have_one_sample_for_each_name():
         "swarm_image_copies": ("web", 1),
         "swarm_image_copies_wanted": ("web", 2),
     }
+
+
+@pytest.mark.parametrize(("suffix", "follows_tag"), [("", True), (":latest", True), ("@{digest}", False)])
+def test_image_of_the_dns_job_is_in_use_between_renewals(suffix, follows_tag):
+    def push(build: int) -> str:
+        return cluster.write(lambda tx: push_to(tx, image_spec("dns-job", build), "m1", cluster.now, "latest"))
+
+    cluster = Cluster("m1")
+    first = push(1)
+    name = "pyswarm.invalid/dns-job" + suffix.format(digest=cluster.image(first).spec.digest)
+    cluster.write(lambda tx: change_router(tx, spec=RouterSpec(acme=AcmeSettings(dns_image=name))))
+    second = push(2)
+    used = second if follows_tag else first
+    cluster.wait(1)
+    cluster.write(lambda tx: catalog.prune_images(tx, cluster.now, min_age=0, kept_builds=0))
+    assert cluster.stored() == {used}
+    with pytest.raises(FailedPrecondition, match="is used by the DNS-01 job"):
+        cluster.write(lambda tx: catalog.remove_image(tx, used))

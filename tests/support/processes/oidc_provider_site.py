@@ -1,5 +1,7 @@
 """A site with django-oidc-provider. It prints its issuer, then reads the client from standard input.
 
+The argument is the address on which it listens.
+
 Everyone can sign in with any e-mail address. It counts as verified unless it begins with `unverified`.
 """
 
@@ -45,10 +47,10 @@ class QuietHandler(WSGIRequestHandler):
         pass
 
 
-def main() -> None:
+def main(address: str) -> None:
     settings.configure(
         SECRET_KEY="test",
-        ALLOWED_HOSTS=["127.0.0.1"],
+        ALLOWED_HOSTS=[address],
         ROOT_URLCONF=__name__,
         INSTALLED_APPS=[*(f"django.contrib.{name}" for name in ("auth", "contenttypes", "sessions")), "oidc_provider"],
         MIDDLEWARE=[
@@ -66,12 +68,12 @@ def main() -> None:
     urlpatterns.extend([path("sign-in", sign_in), path("openid/", include("oidc_provider.urls", "oidc_provider"))])
     call_command("migrate", verbosity=0)
     call_command("creatersakey", stdout=io.StringIO())
-    server = make_server("127.0.0.1", 0, get_wsgi_application(), handler_class=QuietHandler)
-    print(f"http://127.0.0.1:{server.server_port}/openid", flush=True)
+    server = make_server(address, 0, get_wsgi_application(), handler_class=QuietHandler)
+    print(f"http://{address}:{server.server_port}/openid", flush=True)
     client = Client.objects.create(require_consent=False, **json.loads(sys.stdin.readline()))
     client.response_types.add(ResponseType.objects.get(value="code"))
     server.serve_forever()
 
 
 if __name__ == "__main__":
-    main()
+    main(sys.argv[1])

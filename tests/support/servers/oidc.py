@@ -1,4 +1,4 @@
-"""OIDC issuers on loopback: a real provider for people, and a small one whose tokens the test signs."""
+"""OIDC issuers on this machine: a real provider for people, and a small one whose tokens the test signs."""
 
 import asyncio
 import hashlib
@@ -62,9 +62,9 @@ class Provider:
 
 
 @asynccontextmanager
-async def provider() -> AsyncIterator[Provider]:
+async def provider(address: str = "127.0.0.1") -> AsyncIterator[Provider]:
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "tests.support.processes.oidc_provider_site"),
+        *(sys.executable, "-m", "tests.support.processes.oidc_provider_site", address),
         cwd=Path(__file__).parents[3],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,

@@ -43,6 +43,8 @@ _ORDER = "pyswarm.acme.order"
 _MAX_JOBS = 4
 _TIMEOUT = 600.0
 """Seconds for one run, with the pull of the image."""
+_CLEAN_UP_WAIT = 60.0
+"""Seconds for which an order waits silently for the removal of an earlier record."""
 _POLL = 0.2
 _LOG_TIMEOUT = 5.0
 _LOG_LINES = 10
@@ -120,6 +122,15 @@ class DnsJobs:
 
     def _all(self) -> list[Service]:
         return [service for service in self._store.services() if _is_job(service)]
+
+    async def wait_for_clean_up(self, name: str) -> None:
+        """Wait a while for the end of a job that removes the name's record, as in a renewal right after an attempt."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_CLEAN_UP_WAIT):
+                while job := self._store.service_by_name(_job_name(name)):
+                    if not (_is_job(job) and self._is_obsolete(job)):
+                        return
+                    await asyncio.sleep(_POLL)
 
     def check_ready(self, settings: AcmeSettings, name: str) -> None:
         """Raise Failure if a new job for `name` lacks a secret, or has to wait for other jobs."""

@@ -190,6 +190,7 @@ class AcmeIssuer:
         """Return a connection to the authority once a validation can succeed. Raise Failure otherwise."""
         settings = account.settings
         if uses_dns_challenge(settings, name):
+            await self._jobs.wait_for_clean_up(name)
             self._jobs.check_ready(settings, name)
             return await account.connect()
         addresses = [] if settings.skip_dns_check else await find_addresses(settings, name)

@@ -278,6 +278,15 @@ async def test_a_domain_and_its_wildcard_use_their_common_record_in_turn(leader)
         await leader.issue("example.com")
 
 
+@pytest.mark.slow
+async def test_an_order_right_after_a_failed_job_waits_for_its_clean_up_and_does_not_fail(leader):
+    await leader.use_dns_job('[ "$1" = cleanup ] && sleep 1')
+    assert "could not add" in (await leader.failure(WILDCARD)).message
+    await leader.use_dns_job(leader.pebble.dns_script)
+    async with in_background(leader.issuer.run()):
+        assert names_of((await leader.issue(WILDCARD)).chain) == (WILDCARD,)
+
+
 async def test_a_failed_job_shows_its_output_without_secrets_and_is_removed(leader):
     await leader.use_dns_job("echo $1 refused for token s3cr3t; exit 3", dns_secrets=("dns",))
     assert "pyswarm secret create dns" in (await leader.failure(WILDCARD)).message

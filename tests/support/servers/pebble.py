@@ -108,11 +108,16 @@ class Pebble:
 
 @contextmanager
 def run_pebble(
-    address: str = "127.0.0.1", http_port: int = 80, lifetime: int = 90 * 86400, needs_eab: bool = False
+    address: str = "127.0.0.1",
+    http_port: int = 80,
+    lifetime: int = 90 * 86400,
+    needs_eab: bool = False,
+    resolver: str = "",
 ) -> Iterator[Pebble]:
     """Run the authority on `address`, with certificates for `lifetime` seconds. It validates at `http_port`.
 
     For the lab, give this machine's address in it, `str(CONFIG.subnet[1])`, after the hosts are up.
+    With `resolver`, which is `ADDRESS:PORT`, the authority and its `settings` use that DNS server instead of their own.
     """
     with ExitStack() as stack:
         pebble = Pebble(Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="pebble"))), address)
@@ -134,6 +139,7 @@ def run_pebble(
         unused = [f"-{name}=" for name in ("http01", "https01", "tlsalpn01", "defaultIPv4", "defaultIPv6")]
         dns = (f"-dns01={pebble.resolver}", f"-management={address}:{pebble.dns_admin_port}", *unused)
         stack.enter_context(_running(folder, "pebble-challtestsrv", *dns))
+        pebble.resolver = resolver or pebble.resolver
         stack.enter_context(_running(folder, "pebble", "-config=config.json", f"-dnsserver={pebble.resolver}"))
         for port in (pebble.dns_port, pebble.dns_admin_port, pebble.port, pebble.admin_port):
             wait_for(f"pebble listens on port {port}", lambda port=port: accepts(address, port))

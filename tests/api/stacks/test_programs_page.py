@@ -1,0 +1,89 @@
+"""Plans an update of each example in docs/guides/programs.md, and compares its method with the page."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from core.settings.service import settings_of
+from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.manual import DOCS, read_steps
+from tests.support.memory.memory_cluster import MemoryCluster
+
+pytestmark = pytest.mark.usefixtures("cluster")
+
+PAGE = (DOCS / "guides/programs.md").read_text()
+EXAMPLES = {step.section: step.text for step in read_steps(PAGE)}
+
+
+def promised_method(program: str) -> str:
+    section = PAGE.partition(f"## {program}\n")[2].partition("\n## ")[0]
+    (method,) = re.findall(r"\*\*(switch|stop-first)\*\*", section)
+    return method
+
+
+@pytest.fixture
+async def stack(pyswarm: PyswarmCli, tmp_path: Path):
+    async def run(command: str, text: str) -> str:
+        (tmp_path / "compose.yml").write_text(text)
+        flags = ("--resolve-image=never", "--detach", f"--compose-file={tmp_path}/compose.yml")
+        result = await pyswarm.run("stack", command, *flags, "s")
+        assert result.exit == (2 if command == "plan" else 0), result
+        return result.stdout + result.stderr
+
+    (tmp_path / "prometheus.yml").write_text("global: {}")
+    await pyswarm("update", "--release-policy", "safe")
+    await pyswarm("router", "update", "--acme-accept-terms")
+    await pyswarm("secret", "create", "host-key", str(tmp_path / "prometheus.yml"))
+    return run
+
+
+def method_in(output: str) -> str:
+    (method,) = re.findall(r"^s_\w+: ([\w-]+), because", output, re.MULTILINE)
+    return method
+
+
+def with_new_image(text: str) -> str:
+    return re.sub(r"(image: .*)", r"\1-new", text)
+
+
+async def planned_method(stack, text: str) -> str:
+    await stack("deploy", text)
+    return method_in(await stack("plan", with_new_image(text)))
+
+
+@pytest.mark.parametrize("program", EXAMPLES)
+async def test_update_has_the_promised_method(stack, program: str):
+    assert await planned_method(stack, EXAMPLES[program]) == promised_method(program)
+
+
+async def test_order_of_updates_also_holds_in_a_rollback(stack, pyswarm: PyswarmCli):
+    await stack("deploy", EXAMPLES["Message brokers"])
+    await stack("deploy", with_new_image(EXAMPLES["Message brokers"]))
+    assert method_in((await pyswarm("stack", "rollback", "--detach", "s")).stdout) == "stop-first"
+
+
+@pytest.mark.parametrize("program", ["Message brokers", "Keycloak"])
+async def test_program_would_run_twice_without_its_order(stack, program: str):
+    assert await planned_method(stack, EXAMPLES[program].partition("    deploy:")[0]) == "switch"
+
+
+@pytest.mark.parametrize("port", [6379, 5672, 9092, 4222, 1883])
+async def test_broker_on_its_usual_port_needs_no_order(stack, port: int):
+    text = EXAMPLES["Message brokers"].partition("    deploy:")[0].replace("8883", str(port))
+    assert await planned_method(stack, text) == "stop-first"
+
+
+async def test_changed_settings_restart_prometheus(stack, tmp_path: Path):
+    await stack("deploy", EXAMPLES["Prometheus"])
+    (tmp_path / "prometheus.yml").write_text("global: {scrape_interval: 5s}")
+    assert "s_prometheus: stop-first" in await stack("plan", EXAMPLES["Prometheus"])
+
+
+async def test_only_the_label_keeps_the_streams_of_gradio(stack, cluster: MemoryCluster):
+    async def ends_streams(text: str) -> bool:
+        await stack("deploy", text)
+        return settings_of(cluster.store.service_by_name("s_app").spec).updates.end_streams
+
+    assert await ends_streams(EXAMPLES["Gradio"].partition("    deploy:")[0])
+    assert not await ends_streams(EXAMPLES["Gradio"])

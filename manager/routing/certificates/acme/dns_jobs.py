@@ -221,7 +221,7 @@ class DnsJobs:
         """Return the end of the task's output for a message, without the values of its secrets."""
         data = b""
         with suppress(PyswarmError, TimeoutError):
-            batches = self._services.logs((), (task_id,), LogOptions(tail=_LOG_LINES))
+            batches = self._services.logs((), (task_id,), LogOptions(tail=_LOG_LINES, omit_warnings=True))
             async with asyncio.timeout(_LOG_TIMEOUT), aclosing(batches):
                 async for batch in batches:
                     data += b"".join(line.data for line in batch)

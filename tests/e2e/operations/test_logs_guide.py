@@ -92,13 +92,15 @@ def test_search_selects_by_stack_and_time_and_old_days_expire(reader: Reader) ->
             mkdir -p "${{file%/*}}"; echo "$time.5+00:00 task@w1 | {service} {days}" >"$file"; touch -d "$time" "$file"
         """
         reader.do(f"pyswarm exec logs_store sh -c '{script}'")
-    assert stored(reader, "'shop_*' '8 days ago' '6 days ago'") == ["shop_web 7"]
-    assert stored(reader, "'*' '8 days ago' '7 days ago 1 hour ago'") == []
-    old = "shop_web '40 days ago' '1 day ago'"
+    assert stored(reader, "'shop_*' 8d 6d") == ["shop_web 7"]
+    assert stored(reader, "'*' 8d 169h") == []
+    old = "shop_web 40d 1d"
     assert stored(reader, old) == ["shop_web 31", "shop_web 29", "shop_web 7"]
     reader.do("pyswarm service update --force logs_expire")
     wait_for("the oldest day is gone", lambda: stored(reader, old) == ["shop_web 29", "shop_web 7"], 120)
-    assert "invalid date" in reader.do("pyswarm exec logs_store search shop_web soon", exit_code=1)
+    mistakes = {"shop_web '2 hours'": "invalid time", "shop_web 1d 2d": "is empty", "web": "has: blog_web shop_web"}
+    for arguments, error in mistakes.items():
+        assert error in reader.do(f"pyswarm exec logs_store search {arguments}", exit_code=1)
 
 
 def test_lines_wait_for_a_store_that_is_down(reader: Reader) -> None:

@@ -16,6 +16,7 @@ from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.releases import path_of, require_releases, with_cluster_settings
 from pyswarm.client.deployment.rollback import cancel_release
 from pyswarm.client.formatting import ago
+from pyswarm.client.lookups import objects_of
 from pyswarm.client.texts.releases import (
     author_of,
     backups_of,
@@ -62,6 +63,8 @@ def releases(client: Client, stack: str, template: str, quiet: bool) -> None:
             print_text(f"The data from before release {release['Number']}: {restore}", err=True)
     if names := found[0].get("Differs"):
         print_text(f"Changed since release {found[0]['Number']}, without a release: {', '.join(names)}", err=True)
+        if not objects_of(client, "services", stack):
+            print_text("The stack is removed. A rollback works again once you have deployed it.", err=True)
 
 
 def _row(release: api.Release) -> Row:

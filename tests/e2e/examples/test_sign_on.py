@@ -18,7 +18,6 @@ from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.images import EXAMPLES, build_images, load_images
 from tests.support.servers.oidc import CLIENT_ID, CLIENT_SECRET, provider
 from tests.support.servers.pebble import PROGRAMS, run_pebble
-from tests.support.waiting import wait_for
 
 pytestmark = [
     *(pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)),
@@ -177,4 +176,4 @@ def test_guide_works_as_written(cluster: Cluster, reader: Reader) -> None:
     assert (all(results), ben.is_greeted()) == (True, False)
 
     reader.follow("sign-on", {}, sections=("5.",))
-    wait_for("both replicas refuse the session", lambda: {ana.open().status for _ in range(10)} == {302}, timeout=180)
+    assert {ana.open().status for _ in range(10)} == {302}

@@ -72,6 +72,7 @@ function showHelp() {
     h("dl", { class: "keys" }, HELP.map(([key, text]) => h("div", {}, h("dt", {}, h("kbd", {}, key)), h("dd", {}, text)))),
     h("label", {}, h("input", { type: "checkbox", own: (box) => (box.checked = isOn()), onchange: toggle }), "Use these keys"),
     h("label", {}, "Theme", h("select", { own: fillThemes, onchange: ({ target }) => setTheme(target.value) })),
+    h("p", {}, h("a", { href: "/docs/contents.md", target: "_blank" }, "The manual")),
     h("div", { class: "buttons" }, h("button", { type: "button", onclick: dialog.close }, "Close")),
   );
 }

@@ -46,7 +46,7 @@ def _on_nodes(nodes: str, risk: api.Finding) -> api.Finding:
 def _count(risks: Sequence[api.Finding]) -> View:
     text = f"{len(risks)} {pluralize(len(risks), 'risk')}"
     if gaps := sum(risk["Severity"] == WARNING for risk in risks):
-        text += f", {gaps} with a warning"
+        text += f", {gaps} to act on"
     return cell(text, tone=_tone(risks[0]))
 
 

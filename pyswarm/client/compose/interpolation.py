@@ -46,6 +46,9 @@ _DEFAULTS = Difference(
 )
 
 
+_WHERE_TO_SET = "set it in the environment or in .env; if the stack has stored variables, use `pyswarm env set`"
+
+
 class Use(NamedTuple):
     """A variable that is set, at the key `path` of a compose file."""
 
@@ -185,9 +188,7 @@ class Substitution:
             end = _closing_brace(text, start)
             word = self._read(text[operator.end() : end], 0, depth + 1, True, False)[0] if needs_word else ""
         if needs_word and used and operator[0].endswith("?"):
-            raise VariableError(
-                f"required variable {name[0]} is missing a value: {word or 'set it in the environment'}"
-            )
+            raise VariableError(f"required variable {name[0]} is missing a value: {word or _WHERE_TO_SET}")
         if needs_word:
             return word, end + 1
         return value or "", end + 1

@@ -68,7 +68,8 @@ def _changed_mounts(view: View, old: Service, new: Service) -> Iterator[str]:
         kept = [item for item in new_mounts if item.name == mount.name]
         in_place = next((item for item in kept if item.target == mount.target), None)
         if not kept:
-            yield _no_longer_mounted(str(mount), name, _hosts(mount)) + _rename_advice(mount, new_mounts)
+            place = _hosts(mount) if mount.is_local else "the storage behind it"
+            yield _no_longer_mounted(str(mount), name, place) + _rename_advice(mount, new_mounts)
         elif in_place is None:
             yield (
                 f"{name} gets {mount} at {kept[0].target} instead of {mount.target}. If it still uses {mount.target}, "

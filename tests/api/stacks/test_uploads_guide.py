@@ -1,8 +1,11 @@
 """What the plan makes of the files in the guide for uploads."""
 
+from dataclasses import replace
+
 import pytest
 import yaml
 
+from core.model import LocalVolume
 from tests.api.stacks.test_side_effects import stack
 from tests.support.lab.images import EXAMPLES
 from tests.support.manual import DOCS, read_steps
@@ -36,3 +39,14 @@ async def test_nfs_volume_binds_no_task_and_causes_no_warning(stack, cluster: Me
     tasks = [task for task in cluster.tasks.values() if task.service_name == "shop_web"]
     assert len({task.node_id for task in tasks}) == 2
     assert not any(task.volumes for task in tasks)
+
+
+async def test_data_of_a_share_is_not_said_to_stay_on_the_nodes(stack, cluster: MemoryCluster):
+    await VolumeAgents(cluster).add("w1")
+    file = file_of("2.").replace("build: .", "image: shop:1")
+    await stack("deploy", file)
+    node = next(node for node in cluster.store.nodes() if node.volumes is not None)
+    reported = replace(node.volumes, volumes=(LocalVolume("shop_shared", options="1"),))
+    await cluster.write(lambda tx: tx.update(replace(tx.node(node.id), volumes=reported)))
+    planned = await stack("plan", "services: {web: {image: 'shop:1'}}")
+    assert "no longer mounted by shop_web; its data stays on the storage behind it" in planned.stderr

@@ -1,4 +1,4 @@
-"""Reports an engine or a disk that hangs. The managers then avoid the node (see `manager.queries.impairments`)."""
+"""Reports an engine, a disk or a file server that hangs. See `manager.queries.impairments` for the effects."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable

@@ -3,15 +3,12 @@
 import asyncio
 import os
 import stat
-import threading
 from collections.abc import Callable, Iterable
-from concurrent.futures import Future
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from functools import partial
 from hashlib import sha256
 from pathlib import Path
-from typing import TypeVar
 
 from core.linux.filesystems import is_on_network
 from core.model import (
@@ -31,6 +28,7 @@ from core.settings.socket_mounts import normal_path
 from core.settings.volumes import is_name
 from worker.executor import VolumeGuard
 from worker.task_errors import TaskError, TemporaryError
+from worker.threads import in_own_thread
 from worker.volumes.engine import VolumeEngine
 from worker.volumes.interfaces import VolumeError
 from worker.volumes.mount_points import MountPoints
@@ -42,8 +40,6 @@ TIMEOUT = 2.0
 START_TIMEOUT = 30.0
 """Replaces TIMEOUT before the start of a task, which fails with the check."""
 _INT63 = 2**63 - 1
-
-T = TypeVar("T")
 
 
 class PathWatch:
@@ -72,7 +68,7 @@ class PathWatch:
         return next((order for order in self._orders if order.path == path), None)
 
     async def check_now(self, order: PathOrder) -> PathState:
-        check = _in_thread(partial(self._state_of, replace(order, creates=False)))
+        check = in_own_thread(partial(self._state_of, replace(order, creates=False)))
         await asyncio.wait([check], timeout=START_TIMEOUT)
         return self._result(order, check)
 
@@ -88,7 +84,7 @@ class PathWatch:
 
     async def _check(self, orders: tuple[PathOrder, ...]) -> None:
         blocked = {order: check for order, check in self._checks.items() if not check.done()}
-        new = {order: _in_thread(partial(self._state_of, order)) for order in orders if order not in blocked}
+        new = {order: in_own_thread(partial(self._state_of, order)) for order in orders if order not in blocked}
         self._checks = blocked | new
         if new:
             await asyncio.wait(new.values(), timeout=TIMEOUT)
@@ -172,7 +168,7 @@ class MountGuard:
 
     async def _check(self, task: Task) -> None:
         for path in (*_bind_sources(task), *await self._bound_paths(task)):
-            check = _in_thread(partial(self._mount_points.check, path))
+            check = in_own_thread(partial(self._mount_points.check, path))
             await asyncio.wait([check], timeout=START_TIMEOUT)
             if check.done() and (missing := check.result()):  # only a filesystem that is mounted can block the check
                 may_run_elsewhere = missing.is_network and _is_always_replaced(task)
@@ -208,14 +204,6 @@ def _lacks_data(task: Task, data: PathState, found: PathState, is_home: bool) ->
         return is_lost(data, found)
     is_emptier = data.kind is PathKind.CONTENT and found.kind is not PathKind.CONTENT
     return bool(task.slot) and is_emptier and not is_same(data, found)
-
-
-def _in_thread(check: Callable[[], T]) -> "asyncio.Future[T]":
-    """Start a check in a thread of its own, so that a blocked check delays neither others nor the daemon's end."""
-    future: Future[T] = Future()
-    future.set_running_or_notify_cancel()
-    threading.Thread(target=lambda: future.set_result(check()), daemon=True).start()
-    return asyncio.wrap_future(future)
 
 
 def _keep_content(before: PathState | None, state: PathState) -> PathState:

@@ -2,13 +2,14 @@
 
 import ctypes
 import os
+import re
 from pathlib import Path
 from typing import NamedTuple
 
-_NETWORK_TYPES = frozenset(
-    "nfs nfs4 cifs smb3 ceph glusterfs lustre gpfs beegfs gfs2 ocfs2 afs 9p virtiofs vboxsf fuse.glusterfs fuse.ceph "  # noqa: SIM905
-    "fuse.ceph-fuse fuse.sshfs fuse.s3fs fuse.rclone fuse.juicefs fuse.seaweedfs fuse.mfs fuse.gcsfuse".split()
-)
+from core.model.paths import NETWORK_FILESYSTEMS
+
+_MOUNTS = Path("/proc/self/mountinfo")
+_ESCAPE = re.compile(r"\\([0-7]{3})")
 _KEEP_SIZE = 1
 """FALLOC_FL_KEEP_SIZE."""
 
@@ -51,7 +52,18 @@ def reserve(descriptor: int, size: int) -> bool:
 
 def is_on_network(path: Path) -> bool:
     """Return whether the path is on a network filesystem. This call may block, and raises OSError."""
-    return _filesystem_type(path) in _NETWORK_TYPES
+    return _filesystem_type(path) in NETWORK_FILESYSTEMS
+
+
+def network_mounts() -> list[Path]:
+    """Return the mount points of all network filesystems. This call does not wait for their servers."""
+    points = []
+    for line in _MOUNTS.read_text(errors="replace").splitlines():
+        place, _, source = line.partition(" - ")
+        if source.partition(" ")[0] in NETWORK_FILESYSTEMS:
+            escaped = place.split(" ")[4]
+            points.append(Path(_ESCAPE.sub(lambda code: chr(int(code[1], 8)), escaped)))
+    return points
 
 
 def mount_point_of(path: Path) -> Path:
@@ -72,7 +84,7 @@ def mount_point_of(path: Path) -> Path:
 
 
 def _filesystem_type(path: Path) -> str:
-    return filesystem_type(Path("/proc/self/mountinfo").read_text(errors="replace"), _mount_id(path))
+    return filesystem_type(_MOUNTS.read_text(errors="replace"), _mount_id(path))
 
 
 def _mount_id(path: Path, flags: int = 0) -> str:

@@ -6,6 +6,11 @@ from enum import IntEnum
 
 from core.model.meta import Meta
 
+NETWORK_FILESYSTEMS = frozenset(
+    "nfs nfs4 cifs smb3 ceph glusterfs lustre gpfs beegfs gfs2 ocfs2 afs 9p virtiofs vboxsf fuse.glusterfs fuse.ceph "  # noqa: SIM905
+    "fuse.ceph-fuse fuse.sshfs fuse.s3fs fuse.rclone fuse.juicefs fuse.seaweedfs fuse.mfs fuse.gcsfuse".split()
+)
+
 
 class PathKind(IntEnum):
     MISSING = 0

@@ -32,6 +32,8 @@ class ReportCode(StrEnum):
     """A disk completes no writes."""
     HUNG_ENGINE = "hung-engine"
     """The engine does not respond."""
+    HUNG_SHARE = "hung-share"
+    """The file server of a volume does not respond. The `ids` have the volume's name."""
     LARGE_PACKETS = "large-packets"
     """Like DATA_PATH, but small packets pass."""
     PACKET_LOSS = "packet-loss"

@@ -15,6 +15,7 @@ from core.words import pluralize
 from manager.diagnosis.impairments import of_lossy_links, on_impaired_nodes
 from manager.diagnosis.pressure import of_pressure
 from manager.diagnosis.remedies import network_errors, unserved_ports
+from manager.diagnosis.shares import of_hung_shares
 from manager.networks.encryption_problems import broken_tunnel, with_encryption_problems
 from manager.networks.overlaps import with_overlaps
 from manager.queries import paths
@@ -40,6 +41,7 @@ _CODES: dict[str, Code] = {
     ReportCode.DISK: Code.DISK,
     ReportCode.HUNG_DISK: Code.IMPAIRED,
     ReportCode.HUNG_ENGINE: Code.IMPAIRED,
+    ReportCode.HUNG_SHARE: Code.VOLUME,
     ReportCode.LARGE_PACKETS: Code.MTU,
     ReportCode.PACKET_LOSS: Code.PACKET_LOSS,
     ReportCode.RELAY_PORT: Code.RELAY_PORT,
@@ -117,7 +119,7 @@ def _of_node(view: View, node: Node, successor: Node | None, now: int) -> Iterat
     yield from of_pressure(view, node)
     for report in _reports_of(node):
         code = _CODES.get(report.code, Code.HOST)
-        if code in (Code.MTU, Code.PACKET_LOSS, Code.RELAY_PORT):
+        if code in (Code.MTU, Code.PACKET_LOSS, Code.RELAY_PORT, Code.VOLUME):
             continue  # these findings join the reports of all nodes
         if code is Code.DATA_PATH and report.ids and all(reaches_nobody(view.node(key)) for key in report.ids):
             continue  # the fault is theirs, and they report it
@@ -216,6 +218,7 @@ def on_nodes(view: View, service: Service, live: Sequence[Task]) -> Iterator[Fin
         yield _finding(view, Code.NETWORK, Severity.WARNING, f"with tasks of {name} cannot reach other nodes", broken)
     yield from _reported(view, service, live)
     yield from on_impaired_nodes(view, live)
+    yield from of_hung_shares(view, service, live)
 
 
 def _reported(view: View, service: Service, live: Sequence[Task]) -> Iterator[Finding]:

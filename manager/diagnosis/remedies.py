@@ -23,6 +23,7 @@ from core.settings.stops import INTERRUPTED
 from core.settings.teams import limits_of
 from core.units import format_duration, format_size
 from core.words import pluralize
+from manager.diagnosis.shares import CHECK_THE_SERVER
 from manager.queries.finding import Remedy
 from manager.queries.ingress_network import ingress_bindings
 from manager.queries.pressure import named
@@ -112,6 +113,10 @@ _EXIT_CODES = {
     "(143)": "the signal SIGTERM",
 }
 _CORRECT_THE_COMMAND = "correct the service's command or entrypoint: it must be an executable file in the image"
+_CHECK_THE_VOLUME = (
+    f"if the volume is a share, {CHECK_THE_SERVER}. To correct its options, give the volume a new name, because it "
+    "keeps those of its creation"
+)
 _REMEDIES: dict[str, str | Remedy] = {
     _POWER_LOSS: "the service needs no change; to see why {host} stopped, run `journalctl --boot=-1 --pager-end` there",
     _REMOVED: "the service needs no change; to see what {host} has removed, run `docker events --since 1h --until 0s "
@@ -130,6 +135,8 @@ _REMEDIES: dict[str, str | Remedy] = {
     "the application",
     "bind source path does not exist": Remedy("create the path on {host}", _KEEP_AWAY),
     "waits for the disk at": "the service needs no change; see the mounts of {host} with `findmnt`",
+    "failed to mount local volume": _CHECK_THE_VOLUME,
+    "check the volume's driver options": _CHECK_THE_VOLUME,
     "port is already allocated": _ANOTHER_PORT,
     "address already in use": _ANOTHER_PORT,
     "cannot assign requested address": "{host} does not have the port's host address: add a constraint for the nodes "

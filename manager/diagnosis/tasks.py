@@ -13,6 +13,7 @@ from manager.diagnosis.kills import of_killed_task
 from manager.diagnosis.moves import moves, time_left
 from manager.diagnosis.placement import is_on_down_node, is_prepared_beside, is_waiting, main_reason
 from manager.diagnosis.remedies import has_failed, reason_of, remedy
+from manager.diagnosis.shares import CHECK_THE_SERVER, shares_of
 from manager.queries.finding import (
     Code,
     Finding,
@@ -31,6 +32,8 @@ from manager.storage.volumes import findings
 
 _LASTING = 60 * SECOND
 """After this time (ns), a wrong address or the status 500 is not taken for a part of the program's start."""
+_SLOW_MOUNT = 20 * SECOND
+"""After this time (ns), a task that has not started may wait for a file server."""
 _TO_BECOME_READY = {
     ReadyState.NOT_LISTENING: "if the program does not just start slowly, check the port's number and its output",
     ReadyState.WRONG_ADDRESS: ON_ALL_ADDRESSES,
@@ -122,6 +125,9 @@ def _starting(view: View, tasks: Sequence[Task], now: int) -> Finding:
             return Finding(Code.STARTING, Severity.WARNING, f"{message}: {reason}", task=task)
         if task.addresses:
             message += ": it waits until the nodes of its networks know its addresses"
+    elif age >= _SLOW_MOUNT and not is_fetching and (shares := shares_of(task)):
+        message += f": it may wait for volume {', '.join(shares)}"
+        return Finding(Code.STARTING, Severity.WARNING, message, CHECK_THE_SERVER, task)
     return Finding(Code.STARTING, severity_of_wait(age), message, task=task)
 
 

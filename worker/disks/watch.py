@@ -11,6 +11,7 @@ from typing import NamedTuple
 from core.linux.filesystems import Space, Usage, space_of
 from core.model import NodeReport, Task
 from core.model.status import ReportCode
+from worker.disks.shares import share_check
 from worker.disks.trend import LOGS, Trend, Unit, described
 from worker.disks.writes import disk_check
 from worker.executor.backend import Backend
@@ -76,6 +77,9 @@ class DiskWatch:
         folders = {_device(folder): folder for folder in (*sorted(self._folders), self._state)}
         disks = {device: _mount_point(folder) for device, folder in folders.items()}
         self.hang_checks = [disk_check(disks[device], folder, device) for device, folder in folders.items()]
+        with suppress(*_ERRORS):
+            volumes = await self._backend.volumes.folder()
+            self.hang_checks += [share_check(volumes, name) for name in volumes.mounted_shares()]
         self.spaces = {disk: space_of(disk) for disk in disks.values()}
         reports = {}
         for disk, space in self.spaces.items():

@@ -17,6 +17,7 @@ from worker.engine.client import DEFAULT_URL, EngineClient, Headers, json_lines
 from worker.task_errors import TaskError, TemporaryError
 
 _INFO_TIMEOUT = 5.0
+_MOUNT_OPTIONS = re.compile(r"(failed to mount local volume: .*?), data: .*(: )", re.DOTALL)
 
 Object = Mapping[str, Any]
 Body = Object | bytes | None
@@ -376,11 +377,16 @@ async def _follow(response: aiohttp.ClientResponse, on_bytes: Callable[[int], No
             on_bytes(sum(layers.values()))
 
 
+def without_mount_options(error: str) -> str:
+    """Remove a volume's option `o` from the engine's error about its mount, because it may contain a password."""
+    return _MOUNT_OPTIONS.sub(r"\1\2", error)
+
+
 async def _message(response: aiohttp.ClientResponse) -> str:
     """Return the engine's message in the response to a failed call."""
     text = (await response.read()).decode(errors="replace")
     try:
-        return str(json.loads(text)["message"])
+        return without_mount_options(str(json.loads(text)["message"]))
     except (ValueError, LookupError, TypeError):
         return text or f"the Docker Engine responds with status {response.status}"
 

@@ -5,7 +5,7 @@ import dataclasses
 import time
 from asyncio import FIRST_COMPLETED
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Coroutine, Sequence
-from contextlib import AbstractContextManager, aclosing, asynccontextmanager, nullcontext, suppress
+from contextlib import AbstractContextManager, ExitStack, aclosing, asynccontextmanager, nullcontext, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -60,6 +60,8 @@ from worker.volumes.first_copies import FirstCopies
 
 _END_TIMEOUT = 5.0
 """Seconds to wait for the end of a container after its hook was killed."""
+_SLOT_SECONDS = 30.0
+"""How long a call counts for `Shared.slots`. A longer one may wait for a file server, and must not block others."""
 _FAILING_CHECK = "its health check fails"
 _HOST_RESTARTED = "its host lost power or was restarted"
 
@@ -84,6 +86,17 @@ class Shared:
     first_copies: FirstCopies | None = None
     unnamed: UnnamedVolumes | None = None
     pull_policy: PullPolicy = dataclasses.field(default_factory=PullPolicy)
+
+
+@asynccontextmanager
+async def _slot(slots: asyncio.Semaphore) -> AsyncIterator[None]:
+    """Hold a slot during the block, but for at most _SLOT_SECONDS."""
+    with ExitStack() as held:
+        await slots.acquire()
+        held.callback(slots.release)
+        timer = asyncio.get_running_loop().call_later(_SLOT_SECONDS, held.close)
+        held.callback(timer.cancel)
+        yield
 
 
 class ContainerController:
@@ -281,7 +294,7 @@ class ContainerController:
         await self._wait_for_change()
         await self._keep_unnamed_data()
         if await self._find() is not None:
-            async with self._shared.slots:
+            async with _slot(self._shared.slots):
                 await self._containers.remove(self._task.id)
 
     async def _pull(self) -> None:
@@ -490,7 +503,7 @@ class ContainerController:
     async def _run_change(self, change: Callable[[], Coroutine[Any, Any, None]]) -> None:
         """Run `change` to its end, even if this call is cancelled, because the backend finishes the request anyway."""
         await self._wait_for_change()
-        async with self._shared.slots:
+        async with _slot(self._shared.slots):
             self._change = asyncio.create_task(change())
             self._change.add_done_callback(ignore_error)
             await asyncio.shield(self._change)

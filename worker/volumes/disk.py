@@ -76,8 +76,8 @@ class Disk:
             return Content(exists=not _is_empty(data))
         match fields:
             case {"volume_id": str(volume_id), "generation": int(generation)}:
-                return Content(Marker(volume_id, generation), data.is_dir())
-        return Content(exists=data.is_dir())
+                return Content(Marker(volume_id, generation), _is_folder(data))
+        return Content(exists=_is_folder(data))
 
     def markers(self, name: str = "") -> dict[str, Marker]:
         """Return the marker of the volume `name`, or of all volumes, by name. Leave out volumes without a marker."""
@@ -349,6 +349,15 @@ def _entries(folder: Path) -> list[str]:
         return sorted(os.listdir(folder))
     except (FileNotFoundError, NotADirectoryError):
         return []
+
+
+def _is_folder(path: Path) -> bool:
+    """Ask the parent folder, because a share that is mounted at the path would block `stat` while its server hangs."""
+    try:
+        with os.scandir(path.parent) as entries:
+            return any(entry.name == path.name and entry.is_dir() for entry in entries)
+    except (FileNotFoundError, NotADirectoryError):
+        return False
 
 
 def _is_empty(folder: Path) -> bool:

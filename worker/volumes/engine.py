@@ -5,6 +5,7 @@ from contextlib import AbstractAsyncContextManager, contextmanager
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
+from core.linux.filesystems import network_mounts
 from worker.task_errors import TaskError, TemporaryError
 from worker.volumes.interfaces import VolumeError
 
@@ -21,6 +22,13 @@ class VolumesFolder(NamedTuple):
     """Contains the folder `NAME/_data` for each volume."""
     owner: tuple[int, int] = (0, 0)
     """The user id and group id of a new `_data` folder."""
+    mounts: Path | None = None
+    """Has the mounts of volumes with driver options, as `NAME/*`. None if they are at `_data`."""
+
+    def mounted_shares(self) -> dict[str, Path]:
+        """Return a mount point for each volume that is mounted from a file server. This never waits for a server."""
+        parent = (self.mounts or self.path).resolve()
+        return {point.parent.name: point for point in network_mounts() if point.parent.parent == parent}
 
 
 class EngineVolume(NamedTuple):

@@ -15,6 +15,7 @@ from worker.executor.docker.config import limited_log_config
 from worker.executor.docker.images import cache_by_build
 from worker.images import cleaning
 from worker.images.local import LocalImage, Unused
+from worker.volumes.engine import VolumesFolder
 
 LOOP = asyncio.SelectorEventLoop
 GB = 1 << 30
@@ -69,7 +70,7 @@ async def test_lack_of_inodes_is_reported_and_starts_the_clean_up(tmp_path, monk
     monkeypatch.setattr(os, "statvfs", lambda path: disk)
     backend = AsyncMock()
     backend.layers.folder.return_value = tmp_path / "layers"
-    backend.volumes.folder.return_value.path = tmp_path / "volumes"
+    backend.volumes.folder.return_value = VolumesFolder(tmp_path / "volumes")
     backend.containers.log_folders.return_value = {}
     watch = DiskWatch(backend, tmp_path, {}, lambda task_id: None)
     await watch.check()

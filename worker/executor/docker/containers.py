@@ -12,7 +12,7 @@ from core.linux.kernel_log import oom_kills
 from core.logs import logger
 from core.model import LogOptions, RunOptions, Task
 from core.settings.service import settings_of
-from worker.engine.calls import EngineError, Object, ignoring
+from worker.engine.calls import EngineError, Object, ignoring, without_mount_options
 from worker.executor.containers import (
     OUT_OF_MEMORY,
     Container,
@@ -195,7 +195,7 @@ class DockerContainers(ContainerTable):
         # The kernel's log omits frequent kills, and a daemon in a container may not read it.
         if state["ExitCode"] == _KILLED and not container.was_signalled and details["HostConfig"].get("Memory"):
             return f"it was killed, probably because {OUT_OF_MEMORY}"
-        return str(state["Error"])
+        return without_mount_options(state["Error"])
 
     async def why_unhealthy(self, container: Container) -> str:
         return why_unhealthy((await self._engine.inspect(container.id))["State"])

@@ -1,9 +1,10 @@
 """The Docker Engine's volumes. Implements `worker.volumes.engine.VolumeEngine`."""
 
 import asyncio
+import os
 import re
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from datetime import datetime
 from http import HTTPStatus
 from pathlib import Path
@@ -11,11 +12,12 @@ from typing import Any
 
 from core.clock import SECOND
 from core.settings.paths import bound_path
-from core.settings.volumes import options_digest
-from worker.engine.calls import Engine, EngineError, container_root, ignoring
+from core.settings.volumes import is_name, options_digest
+from worker.engine.calls import Engine, EngineError, Object, container_root, ignoring
 from worker.executor.containers import UnnamedFolders
 from worker.executor.docker.sidecars import subpath_volumes, unnamed_volumes
 from worker.executor.docker.table import OVERLAP, task_of
+from worker.executor.pulls import ignore_error
 from worker.executor.sharing import normal_target
 from worker.volumes.engine import (
     VOLUME_LABEL,
@@ -27,6 +29,7 @@ from worker.volumes.engine import (
 
 _ANONYMOUS = re.compile(r"[0-9a-f]{64}")
 _RUNNING = ("running", "paused", "restarting")
+_LIST_SECONDS = 10.0
 _RETRY_SECONDS = 0.2
 _CONFLICT_SECONDS = 120.0
 """How long a removal waits for a container that another call is removing."""
@@ -36,6 +39,8 @@ class DockerVolumes:
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self._folder: VolumesFolder | None = None
+        self._listed: Sequence[Object] = ()
+        self._listing: asyncio.Task[Sequence[Object]] | None = None
 
     async def folder(self) -> VolumesFolder:
         if self._folder is None:
@@ -46,8 +51,8 @@ class DockerVolumes:
 
     async def volumes(self) -> Sequence[EngineVolume]:
         with volume_errors("cannot list the engine's volumes"):
-            listed = await self._engine.volumes()
-        return [_volume(entry) for entry in listed if not _ANONYMOUS.fullmatch(entry["Name"])]
+            self._listed = await self._list()
+        return [_volume(entry) for entry in self._listed if not _ANONYMOUS.fullmatch(entry["Name"])]
 
     async def volume(self, name: str) -> EngineVolume | None:
         with volume_errors(f"cannot inspect volume {name}"), ignoring(HTTPStatus.NOT_FOUND):
@@ -91,6 +96,30 @@ class DockerVolumes:
             labels = (await self._engine.inspect(container_id))["Config"]["Labels"]
             await _retry_conflicts(lambda: self._engine.remove(container_id, force=False), is_stopped)
             await remove_unused(self._engine, unnamed_volumes(labels))
+
+    async def _list(self) -> Sequence[Object]:
+        """Return the engine's list. That of version 20.10 hangs with the file server of any mounted volume."""
+        folder = await self.folder()
+        shares = folder.mounted_shares()
+        if not shares:
+            return await self._engine.volumes()
+        if self._listing is None or self._listing.done():  # each call that hangs takes a thread of the engine
+            listing = self._listing = asyncio.create_task(self._engine.volumes())
+            listing.add_done_callback(ignore_error)
+            await asyncio.wait([listing], timeout=_LIST_SECONDS)
+            if listing.done():
+                return listing.result()
+        return await self._list_without_reading(shares, folder)
+
+    async def _list_without_reading(self, shares: Collection[str], folder: VolumesFolder) -> Sequence[Object]:
+        """Inspect the other volumes one by one, and take the shares from the last list."""
+        names = {*os.listdir(folder.path), *(entry["Name"] for entry in self._listed)}
+        found = [entry for entry in self._listed if entry["Name"] in shares]
+        for name in sorted(names.difference(shares)):
+            if is_name(name) and not _ANONYMOUS.fullmatch(name):
+                with ignoring(HTTPStatus.NOT_FOUND):
+                    found.append(await self._engine.volume(name))
+        return found
 
 
 async def _retry_conflicts(call: Callable[[], Awaitable[None]], is_temporary: Callable[[], Awaitable[bool]]) -> None:

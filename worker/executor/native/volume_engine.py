@@ -28,7 +28,7 @@ class NativeVolumes:
         with _volume_errors("cannot create the folder of volumes"):
             if not self.folders.path.is_dir():
                 make_private_folder(self.folders.path)
-        return VolumesFolder(self.folders.path)
+        return VolumesFolder(self.folders.path, mounts=self.folders.mounts)
 
     async def volumes(self) -> Sequence[EngineVolume]:
         with _volume_errors("cannot list the volumes"):

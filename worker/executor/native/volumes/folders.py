@@ -40,6 +40,7 @@ class VolumeFolders:
 
     def __init__(self, folder: Path) -> None:
         self.path = folder / "volumes"
+        self.mounts = folder / "volume-mounts"
         self.listeners: set[Callable[[], None]] = set()
         """Called after a volume was created or removed."""
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()

@@ -25,7 +25,7 @@ class TaskVolumes:
 
     def __init__(self, folder: Path) -> None:
         self.named = VolumeFolders(folder)
-        self._places = Places(folder / "volume-mounts")
+        self._places = Places(self.named.mounts)
 
     async def create(self, task: Task) -> None:
         """Check the options, and create the missing named volumes."""

@@ -4,14 +4,22 @@ import asyncio
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import TypeVar
+from typing import TypeVar, TypeVarTuple
 
 T = TypeVar("T")
+Arguments = TypeVarTuple("Arguments")
 
 
-def in_own_thread(check: Callable[[], T]) -> "asyncio.Future[T]":
-    """Start a check in a thread of its own, so that a blocked check delays neither others nor the daemon's end."""
+def in_own_thread(function: Callable[[*Arguments], T], *arguments: *Arguments) -> "asyncio.Future[T]":
+    """Start a call in a thread of its own, so that a blocked call delays neither others nor the daemon's end."""
     future: Future[T] = Future()
     future.set_running_or_notify_cancel()
-    threading.Thread(target=lambda: future.set_result(check()), daemon=True).start()
+
+    def call() -> None:
+        try:
+            future.set_result(function(*arguments))
+        except Exception as error:
+            future.set_exception(error)
+
+    threading.Thread(target=call, daemon=True).start()
     return asyncio.wrap_future(future)

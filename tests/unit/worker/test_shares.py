@@ -3,6 +3,8 @@
 import asyncio
 import errno
 import os
+import subprocess
+import sys
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -16,6 +18,7 @@ from worker.engine.calls import EngineError, without_mount_options
 from worker.executor.controller import _slot
 from worker.executor.docker.volumes import DockerVolumes
 from worker.hangs import HangWatch
+from worker.threads import in_own_thread
 from worker.volumes.disk import Disk
 from worker.volumes.engine import VolumesFolder
 
@@ -167,3 +170,20 @@ async def test_call_that_hangs_gives_up_its_slot():
         await hanging
         assert slots.locked()  # the first call has not released it twice
     assert not slots.locked()
+
+
+def test_call_in_its_own_thread_passes_its_error_on():
+    async def call() -> None:
+        await in_own_thread(os.stat, "/missing/file")
+
+    with pytest.raises(FileNotFoundError):
+        asyncio.run(call())
+
+
+def test_blocked_call_does_not_keep_the_process_from_ending():
+    script = (
+        "import asyncio, time, worker.threads\n"
+        "async def main(): worker.threads.in_own_thread(time.sleep, 600)\n"
+        "asyncio.run(main())"
+    )
+    subprocess.run([sys.executable, "-c", script], check=True, timeout=60)

@@ -14,6 +14,7 @@ from pathlib import Path
 from core.files import move_file, sync_folder
 from core.linux.inside_root import opened_inside
 from worker import programs
+from worker.threads import in_own_thread
 from worker.volumes import trees
 from worker.volumes.interfaces import VolumeError
 
@@ -28,7 +29,7 @@ async def fill(destination: int, rootfs: Path, target: str, beside: Path | None)
     folder = _path(destination)
     complete = beside and beside / f"first-copy.{os.fstat(destination).st_ino}"
     with _source(rootfs, target) as source:
-        if await asyncio.to_thread(_prepare, folder, source, complete) and source is not None:
+        if await in_own_thread(_prepare, folder, source, complete) and source is not None:
             if complete is None:
                 await _copy(source, folder)
                 return

@@ -1,6 +1,5 @@
 """Provides the volumes of a task's container."""
 
-import asyncio
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -14,6 +13,7 @@ from worker.executor.native.volumes.options import device_mount
 from worker.executor.native.volumes.places import Places
 from worker.executor.sharing import normal_target
 from worker.task_errors import TaskError
+from worker.threads import in_own_thread
 from worker.volumes.interfaces import VolumeError
 
 
@@ -50,7 +50,7 @@ class TaskVolumes:
         """Undo `mount`, also that of an earlier daemon. Raises OSError."""
         for place in self._places.of_task(folder.name):
             async with self.named.lock(place.parent.name):
-                await asyncio.to_thread(self._places.release, place)
+                await in_own_thread(self._places.release, place)
 
     async def _provide(self, mount: Mount) -> Volume:
         options = mount.volume or VolumeOptions()
@@ -60,19 +60,19 @@ class TaskVolumes:
         options = mount.volume or VolumeOptions()
         path, beside, copies = volume.data, volume.data.parent if mount.source else None, not options.no_copy
         if (device := device_mount(volume.options)) is not None:
-            path, is_first = await asyncio.to_thread(self._places.mount_device, volume.name, user, device)
+            path, is_first = await in_own_thread(self._places.mount_device, volume.name, user, device)
             beside, copies = None, copies and is_first
         else:
             make_data_folder(path)
         with ExitStack() as opened:
             try:
-                descriptor = await asyncio.to_thread(opened.enter_context, opened_inside(path, options.subpath or "."))
+                descriptor = await in_own_thread(opened.enter_context, opened_inside(path, options.subpath or "."))
             except FileNotFoundError:
                 raise VolumeError(f"it does not contain the subpath {options.subpath}: create it first") from None
             if copies:
                 await first_copy.fill(descriptor, rootfs, mount.target, beside)
             if options.subpath:
-                return await asyncio.to_thread(self._places.mount_subpath, volume.name, user, descriptor)
+                return await in_own_thread(self._places.mount_subpath, volume.name, user, descriptor)
         return path
 
 

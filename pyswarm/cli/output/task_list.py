@@ -20,7 +20,6 @@ from pyswarm.client.formatting import (
     short_id,
     short_image_name,
 )
-from pyswarm.client.progress.report import STATES
 from pyswarm.client.texts.services import task_name
 from pyswarm.client.texts.workloads import zoned_time
 from pyswarm.common import api
@@ -135,7 +134,7 @@ def _marked(task: api.Task, down: Collection[str]) -> api.Task:
 def task_rows(
     named: Sequence[tuple[str, api.Task]], nodes: dict[str, str], now: float, indent: bool, whole: bool
 ) -> list[Row]:
-    """Return rows for (name, task) pairs, sorted by name and then from new to old, the ended tasks last.
+    """Return rows for (name, task) pairs, sorted by name and then from new to old.
 
     With `indent`, the names of a slot's older tasks begin with ` \\_ `, canaries are marked, and cron runs have their
     scheduled time. With `whole`, ids, images and errors are not shortened. `now` is in seconds since 1970.
@@ -157,8 +156,7 @@ def _position(named: tuple[str, api.Task]) -> tuple[object, ...]:
     name, task = named
     scheduled = seconds_of(task.get("ScheduledAt", ""))
     group = name.rpartition(".")[0] if scheduled else name
-    has_ended = task["Status"]["State"] not in STATES  # after a revert, the task that serves is not the newest
-    return natural_sort_key(group), -scheduled, natural_sort_key(name), has_ended, -seconds_of(task["CreatedAt"])
+    return natural_sort_key(group), -scheduled, natural_sort_key(name), -seconds_of(task["CreatedAt"])
 
 
 def _row(task: api.Task, name: str, node: str, now: float, whole: bool) -> Row:

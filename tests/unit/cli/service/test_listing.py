@@ -57,11 +57,6 @@ def task(identifier: str, slot: int, second: int, error: str = "", state: str = 
     }
 
 
-def test_running_task_precedes_a_newer_one_that_has_ended():
-    rows = task_rows([task("a", 1, 1), task("b", 1, 5, "exit 1", "failed")], {}, 0, indent=True, whole=False)
-    assert [(row["ID"][0], row["Name"]) for row in rows] == [("a", "web.1"), ("b", " \\_ web.1")]
-
-
 def test_newest_task_of_a_slot_is_followed_by_the_older_tasks():
     named = [task("a", 10, 1), task("b", 2, 1, "task: non-zero exit (1) because of this", "failed"), task("c", 2, 5)]
     now = 1_795_244_770.0

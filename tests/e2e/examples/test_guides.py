@@ -33,7 +33,7 @@ GUIDES = (
 )
 FAILOVER = ("failover", "failover-repairs")
 """These continue the first guide, and replace the database that the others need."""
-TESTED_ELSEWHERE = ("several-places", "logs", "patched-images", "tunnel", "sign-on", "wildcard", "programs")
+TESTED_ELSEWHERE = ("several-places", "uploads", "logs", "patched-images", "tunnel", "sign-on", "wildcard", "programs")
 REPAIRED = ("m1", "m2", "w1")
 PATRONI = str(Path(__file__).parents[1] / "failover" / "patroni-base")
 # pyswarm does not read the rules of this hook, just as it cannot read those of a provider.

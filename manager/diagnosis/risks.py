@@ -298,7 +298,7 @@ class _Copy(NamedTuple):
 
 def _newest_copy(view: View, volume: Volume) -> _Copy:
     """Return the newest copy that can be used without the home."""
-    standbys = standby_copies(view, volume.spec.name)
+    standbys = [(node, copy) for node, copy in standby_copies(view, volume.spec.name) if node.id != volume.node_id]
     copies = [_Copy(copy.at, is_standby=True) for node, copy in standbys if node.status.state is not NodeState.DOWN]
     if volume.snapshots and volume.backup.data_at:
         is_unread = backup_state(volume) is BackupState.UNREADABLE

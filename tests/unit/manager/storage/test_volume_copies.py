@@ -32,6 +32,7 @@ from core.settings.labels import STACK
 from core.settings.volumes import BACKUP_BEFORE, HOMES, MOVE_ON_DRAIN
 from manager.control import secrets_and_configs
 from manager.control.releases.stopping import stop_services
+from manager.diagnosis.risks import risks_of
 from manager.storage.volumes import commands, problems
 from manager.storage.volumes.orders import orders_for
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
@@ -487,3 +488,19 @@ def test_backup_of_a_stopped_service_needs_no_task_for_its_command():
     cluster.settle()
     cluster.follow()
     assert [BACKUP_BEFORE in job.labels for _, job in cluster.jobs(VolumeJobKind.BACKUP)] == [False]
+
+
+def test_standby_copy_on_the_home_itself_is_no_protection(cluster):
+    def messages() -> str:
+        tx = cluster.store.transaction()
+        try:
+            return " ".join(risk.message for risk in risks_of(tx, [], cluster.new_id, cluster.now))
+        finally:
+            tx.rollback()
+
+    cluster.deploy(using(mount(standby="1h")))
+    place = copy_to_standby(cluster)
+    assert "has a standby copy" in messages()
+    cluster.report_volumes(cluster.volume().node_id, copies=cluster.node(place).volumes.copies)
+    cluster.report_volumes(place, copies=())
+    assert "has no copy" in messages()

@@ -109,7 +109,7 @@ def test_risks_are_folded_and_grouped_by_remedy_without_reassurances():
         *(finding("node", name, "data is lost", "warning", **backups) for name in ("w1", "w2")),
     ]
     services, fold = view(found, "/")["parts"]
-    assert (services["title"], fold["summary"]) == ("Services", {"text": "3 risks, 2 with a warning", "tone": "busy"})
+    assert (services["title"], fold["summary"]) == ("Services", {"text": "3 risks, 2 to act on", "tone": "busy"})
     risks, note = fold["parts"]
     assert [([risk["text"] for risk in item["risks"]], item.get("remedy")) for item in risks["items"]] == [
         (["if w1 or w2 fails: data is lost", "no backup"], {"text": "add a target", "command": backups["Command"]}),

@@ -114,8 +114,8 @@ _EXIT_CODES = {
 }
 _CORRECT_THE_COMMAND = "correct the service's command or entrypoint: it must be an executable file in the image"
 _CHECK_THE_VOLUME = (
-    f"if the volume is a share, {CHECK_THE_SERVER}. To correct its options, give the volume a new name, because it "
-    "keeps those of its creation"
+    f"if the volume is a share, {CHECK_THE_SERVER}; `no such device` means that the node's kernel lacks its type. To "
+    "correct its options, give the volume a new name, because it keeps those of its creation"
 )
 _REMEDIES: dict[str, str | Remedy] = {
     _POWER_LOSS: "the service needs no change; to see why {host} stopped, run `journalctl --boot=-1 --pager-end` there",

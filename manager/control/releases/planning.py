@@ -299,7 +299,7 @@ def _with_id(view: View, reference: R) -> R:
 
 def _goal_of_rollback(view: View, request: ReleaseRequest, services: Mapping[str, Service]) -> _Goal:
     if not services:
-        raise NotFound(f"nothing found in stack: {request.stack}. Correct the name, or deploy the stack first")
+        raise NotFound(f"nothing found in stack: {request.stack}. If it was removed, deploy it again")
     if request.rollback_to:
         goal = _goal_of_release(view, request.stack, request.rollback_to, services)
     else:

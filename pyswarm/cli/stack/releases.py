@@ -64,7 +64,7 @@ def releases(client: Client, stack: str, template: str, quiet: bool) -> None:
     if names := found[0].get("Differs"):
         print_text(f"Changed since release {found[0]['Number']}, without a release: {', '.join(names)}", err=True)
         if not objects_of(client, "services", stack):
-            print_text("The stack is removed. A rollback works again once you have deployed it.", err=True)
+            print_text("The stack is removed, so no rollback is possible, and its releases are deleted soon.", err=True)
 
 
 def _row(release: api.Release) -> Row:

@@ -79,12 +79,10 @@ async def test_deploy_names_only_what_changes_and_an_unchanged_stack_makes_no_re
     assert (await shop.pyswarm("stack", "releases", "-q", "shop")).stdout == "2\n1\n"
 
 
-async def test_removed_stack_can_be_rolled_back_once_it_is_deployed_again(shop: Shop):
+async def test_removed_stack_says_that_it_cannot_be_rolled_back(shop: Shop):
     await shop.pyswarm("stack", "rm", "--detach=false", "shop")
     assert "The stack is removed" in (await shop.pyswarm("stack", "releases", "shop")).stderr
-    assert "deploy the stack first" in (await shop.pyswarm.run("stack", "rollback", "shop", "1")).stderr
-    await shop.deploy(2)
-    await shop.pyswarm("stack", "rollback", "shop", "1")
+    assert "deploy it again" in (await shop.pyswarm.run("stack", "rollback", "shop", "1")).stderr
 
 
 async def test_releases_show_the_commit_and_the_message(shop: Shop, tmp_path: Path):

@@ -62,6 +62,7 @@ def reader(cluster: Cluster, bucket: Bucket, share: Path, tmp_path: Path) -> Ite
             "type: nfs": "type: none",
             "addr=192.0.2.50,nfsvers=4.1,hard": "bind",
             ':/uploads"\n': f'{share}"\n',
+            "run --build": "run --build --resolve-image never",
             "pyswarm stack deploy": "pyswarm stack deploy --resolve-image never",
         }
         reader.do(f"pyswarm context create lab {server.url} && pyswarm context use lab")

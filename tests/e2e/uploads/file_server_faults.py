@@ -107,6 +107,13 @@ def wait_for_errors(cluster: Cluster, service: str) -> list[str]:
     return wait_for(f"a task of {service} has failed on each node", errors, TIMEOUT)
 
 
+def kill_hosts(cluster: Cluster) -> None:
+    """End all processes. `poweroff` would cut the links, and the shared kernel would wait to unmount the share."""
+    for host in cluster.hosts:
+        host.cgroup.kill()
+        wait_for(f"{host.name} is off", lambda host=host: host.pid is None)
+
+
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
     assert Path("/run/busybox").exists(), "run this only in the guest of tests/support/system/qemu.py"
@@ -114,6 +121,7 @@ def cluster() -> Iterator[Cluster]:
     with new_hosts(1, 1, native=["w1"]) as cluster:
         cluster.form("--dispatcher-heartbeat", "30s")
         yield cluster
+        kill_hosts(cluster)
 
 
 def test_tasks_fail_until_the_server_has_started(cluster: Cluster) -> None:
@@ -159,9 +167,7 @@ def test_hung_server_is_reported_and_stops_only_its_own_tasks(cluster: Cluster) 
 
 
 def test_nodes_boot_before_the_server(cluster: Cluster) -> None:
-    for host in cluster.hosts:
-        host.cgroup.kill()  # `poweroff` would cut the link, and the shared kernel would wait to unmount the share
-        wait_for(f"{host.name} is off", lambda host=host: host.pid is None)
+    kill_hosts(cluster)
     with hung_server():
         for host in cluster.hosts:
             host.boot()

@@ -13,7 +13,7 @@ from hypothesis.internal.conjecture import providers
 pytest_plugins = ["tests.tiers"]
 
 _NEW_INPUTS = bool(os.environ.get("PYSWARM_TEST_RANDOM"))
-"""Whether each run draws other inputs, as `scripts/test --all` and `--long` do."""
+"""Whether each run draws other inputs, as the suite `searches` and `scripts/test --long` do."""
 
 # Disable Hypothesis's time limits, because tests must also pass on a slow machine.
 settings.register_profile(

@@ -1,60 +1,31 @@
 """Run pytest with the project's plugins.
 
-Usage: python -m tests.run [--second-tries] [--progress=FILE] [pytest arguments]
+Usage: python -m tests.run [--second-tries] [pytest arguments]
+       python -m tests.run --suite=NAME [--continue] [pytest arguments]
 
-With --second-tries, each failed test runs once more, alone, and the run succeeds if all pass then. These tests are
-listed at the end, because each failure needs an explanation. After more than MAX_SECOND_TRIES failures there are no
-second tries. Failures do not count if the kernel reported a stall of the machine during the test: on a virtual machine,
-a stall can last for minutes, and then the tests of all workers fail.
-With --progress, a parallel run continues an interrupted run that wrote FILE. It fails if a test failed in that run."""
+With --second-tries, and in a suite, each failed test runs once more, alone, and the run succeeds if all pass then.
+These tests are listed at the end, because each is a fault to trace. A suite keeps the result of each file, and
+--continue leaves out the files that have passed. Its exit code is 75 if it is invalid because the machine was starved.
+"""
 
 import argparse
 import os
-import re
 import subprocess
 import sys
-import threading
 import time
-from contextlib import suppress
-from pathlib import Path
-from typing import Any, BinaryIO
+from typing import Any
 
 import pytest
 
-from tests.progress import Progress
+from tests.results import Outcome, Results, summary
+from tests.starvation import Starvation
+from tests.suites import SEARCHES, SUITES, workers_of
 
 MAX_SECOND_TRIES = 3
-MAX_AFTER_STALLS = 12
-"""The maximum number of second tries if the machine has stalled."""
-KERNEL_LOG = Path("/dev/kmsg")
-_LONGEST_MESSAGE = 8192
+MAX_AFTER_STARVATION = 12
+"""The maximum number of second tries if the machine was starved, which fails the tests of all workers."""
 _SHOWN_LINES = 20
-_STALL = re.compile(rb"soft lockup|workqueue lockup|detected (expedited )?stall")
-_REPORTED_AFTER = 150.0
-"""The kernel reports a stall at most this time (s) after its beginning."""
-
-
-class Stalls:
-    """Reads the kernel's log, and records the times at which the kernel reports a stall."""
-
-    def __init__(self) -> None:
-        self.times: list[float] = []
-
-    def follow(self, log: BinaryIO) -> None:
-        """Read messages until the end of `log`. The kernel's log has no end."""
-        while True:
-            try:
-                message = log.read(_LONGEST_MESSAGE)
-            except BrokenPipeError:  # the kernel has overwritten messages that were not read yet
-                continue
-            if not message:
-                return
-            if _STALL.search(message):
-                self.times.append(time.time())
-
-    def overlap(self, report: pytest.TestReport) -> bool:
-        """Return whether the kernel stalled during the test."""
-        return any(report.start <= at <= report.stop + _REPORTED_AFTER for at in self.times)
+_EXIT_CODES = {Outcome.PASSED: 0, Outcome.FAILED: 1, Outcome.INVALID: os.EX_TEMPFAIL}
 
 
 class Failures:
@@ -84,43 +55,75 @@ class Failures:
 
 def main(arguments: list[str]) -> int:
     """Run pytest with `arguments`, and return the exit code after the second tries."""
-    parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
+    parser = argparse.ArgumentParser(prog="scripts/test", add_help=False, allow_abbrev=False)
     parser.add_argument("--second-tries", action="store_true")
-    parser.add_argument("--progress", type=Path)
+    parser.add_argument("--suite", choices=SUITES)
+    parser.add_argument("--continue", dest="continues", action="store_true")
     options, arguments = parser.parse_known_args(arguments)
-    if options.progress is None:
-        return _run(arguments, options)
-    progress = Progress(options.progress)
-    if progress.ended_before:
-        print(f"files that ended before the interruption: {len(progress.ended_before)}", flush=True)
-    exit_code = _run([*arguments, *(f"--ignore={file}" for file in progress.ended_before)], options, progress)
-    if exit_code == pytest.ExitCode.NO_TESTS_COLLECTED and progress.ended_before:
-        exit_code = 0
-    for test in progress.failed_before:
-        print(f"failed before the interruption: {test}")
-    return exit_code or int(bool(progress.failed_before))
+    if options.suite:
+        if any("::" in argument for argument in arguments):
+            parser.error("a suite keeps the results of whole files: name files, or leave out --suite")
+        return _run_suite(options.suite, options.continues, arguments)
+    if options.continues:
+        parser.error("--continue needs --suite, --release or --all")
+    if options.second_tries:
+        return _run_with_second_tries(arguments)
+    return _run(arguments, Failures())
 
 
-def _run(arguments: list[str], options: argparse.Namespace, *plugins: object) -> int:
-    failures, stalls = Failures(), Stalls()
-    with suppress(OSError):  # only root may read the kernel's log
-        log = KERNEL_LOG.open("rb", buffering=0)
-        log.seek(0, os.SEEK_END)
-        threading.Thread(target=stalls.follow, args=(log,), daemon=True).start()
-    exit_code = int(pytest.main(["-p", "tests.strict", "-p", "tests.schedule", *arguments], [failures, *plugins]))
-    if not options.second_tries:
-        return exit_code
+def _run(arguments: list[str], *plugins: object) -> int:
+    return int(pytest.main(["-p", "tests.strict", "-p", "tests.schedule", *arguments], list(plugins)))
+
+
+def _run_with_second_tries(arguments: list[str]) -> int:
+    failures, starvation = Failures(), Starvation()
+    starvation.watch()
+    exit_code = _run(arguments, failures)
     if exit_code != pytest.ExitCode.TESTS_FAILED or failures.is_final or not failures.tests:
         return exit_code
-    counted = sum(not stalls.overlap(report) for report in failures.tests.values())
-    limit = MAX_AFTER_STALLS if counted <= MAX_SECOND_TRIES else MAX_SECOND_TRIES
-    if len(failures.tests) > limit:
-        print(f"{len(failures.tests)} tests failed. No second tries after more than {limit} failures.")
+    counted = [report for report in failures.tests.values() if not starvation.during(report.start, report.stop)]
+    limit = MAX_AFTER_STARVATION if len(counted) <= MAX_SECOND_TRIES else MAX_SECOND_TRIES
+    passed = {test: _passes_alone(test) for test in _within(limit, list(failures.tests))}
+    for test, has_passed in passed.items():
+        print(f"{Outcome.SECOND_TRY if has_passed else 'failed twice'}: {test}")
+    return 0 if passed and all(passed.values()) else exit_code
+
+
+def _run_suite(suite: str, continues: bool, arguments: list[str]) -> int:
+    failures, starvation = Failures(), Starvation()
+    starvation.watch()
+    results = Results(suite, starvation)
+    earlier = {file: result for file, result in results.files.items() if continues and result.has_passed}
+    if suite == SEARCHES:
+        os.environ["PYSWARM_TEST_RANDOM"] = "1"
+    workers = workers_of(suite, len(os.sched_getaffinity(0)))
+    own = [f"--suite={suite}", f"-n{workers}", "--dist=loadfile", *(f"--ignore={file}" for file in earlier)]
+    exit_code = _run([*own, *arguments], failures, results)
+    is_complete = exit_code in (pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED)
+    if not is_complete and not (earlier and exit_code == pytest.ExitCode.NO_TESTS_COLLECTED):
         return exit_code
-    failed_twice = [test for test in failures.tests if not _passes_alone(test)]
-    for test in failures.tests:
-        print(f"{'failed twice' if test in failed_twice else 'passed at the second try'}: {test}")
-    return exit_code if failed_twice else 0
+    for test in _within(MAX_SECOND_TRIES, [test for test in failures.tests if not results.is_invalid(test)]):
+        start = time.time()
+        results.add_second_try(test, _passes_alone(test), start)
+    results.store()  # the kernel reports a stall late
+    files = earlier | results.of_this_run()
+    outcomes = {result.outcome for result in files.values()}
+    if failures.is_final or Outcome.FAILED in outcomes or not results.have_all_ended():
+        outcome = Outcome.FAILED
+    elif Outcome.INVALID in outcomes:
+        outcome = Outcome.INVALID
+    else:
+        outcome = Outcome.PASSED
+    print(*summary(files), f"suite {suite}: {outcome}; see {results.path}", sep="\n")
+    return _EXIT_CODES[outcome]
+
+
+def _within(limit: int, failed: list[str]) -> list[str]:
+    """Return the failed tests that get a second try."""
+    if len(failed) <= limit:
+        return failed
+    print(f"{len(failed)} tests failed. No second tries after more than {limit} failures.")
+    return []
 
 
 def _passes_alone(test: str) -> bool:

@@ -17,12 +17,12 @@ from typing import Any
 
 import pytest
 
-from tests.progress import file_of
+from tests.results import file_of
 
 _SLOW_SECONDS = 20
 _LAB = "tests/e2e/"
 _DURATIONS = Path(__file__).with_name("durations.json")
-"""The seconds that each file took, by tier. `TIER setup` has the part of them that its fixtures took."""
+"""The seconds that each file took, by tier or suite."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -39,8 +39,13 @@ def _read_shard(text: str) -> tuple[int, int]:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.option.loadscopereorder = False  # keep the order of the collection
-    if config.getoption("record_durations") and not config.getoption("tier"):
-        raise pytest.UsageError("--record-durations needs --tier, because a file can have tests of several tiers")
+    if config.getoption("record_durations") and not _selection(config):
+        raise pytest.UsageError("--record-durations needs --tier or --suite, because a file can have tests of several")
+
+
+def _selection(config: pytest.Config) -> str | None:
+    """Return the name of the suite or tier that runs."""
+    return config.getoption("suite", None) or config.getoption("tier", None)
 
 
 @pytest.hookimpl(wrapper=True)
@@ -75,13 +80,13 @@ def _of_shard(items: list[pytest.Item], seconds: dict[str, float], number: int, 
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:
-    """Let an empty shard pass, since a tier can have fewer files than shards."""
+    """Let an empty shard pass, since a suite can have fewer files than shards."""
     if session.config.getoption("shard") and session.exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
         session.exitstatus = pytest.ExitCode.OK
 
 
 def _recorded(config: pytest.Config) -> dict[str, float]:
-    return json.loads(_DURATIONS.read_text()).get(config.getoption("tier", None), {})
+    return json.loads(_DURATIONS.read_text()).get(_selection(config), {})
 
 
 def _expected_seconds(config: pytest.Config, items: list[pytest.Item]) -> dict[str, float]:
@@ -94,12 +99,13 @@ def _expected_seconds(config: pytest.Config, items: list[pytest.Item]) -> dict[s
     return estimates | _recorded(config)
 
 
-def _record(config: pytest.Config, key: str, seconds: Counter[str], least: float = 0) -> None:
-    """Store the durations of the files that ran, and forget deleted files and durations below `least`."""
+def _record(config: pytest.Config, seconds: Counter[str]) -> None:
+    """Store the durations of the files that ran, and forget deleted files."""
+    key = _selection(config)
     recorded = json.loads(_DURATIONS.read_text())
     files = {**recorded.get(key, {}), **seconds}
     existing = {file: total for file, total in files.items() if (config.rootpath / file).exists()}
-    recorded[key] = {file: round(total, 1) for file, total in existing.items() if total >= least}
+    recorded[key] = {file: round(total, 1) for file, total in existing.items()}
     _DURATIONS.write_text(json.dumps(recorded, indent=1, sort_keys=True) + "\n")
 
 
@@ -117,9 +123,7 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
         if total >= _SLOW_SECONDS:
             terminalreporter.write_line(f"took {total:4.0f} s: {file} (setup {setup[file]:.0f} s)")
     if config.getoption("record_durations"):
-        tier = config.getoption("tier")
-        _record(config, tier, seconds)
-        _record(config, f"{tier} setup", setup, least=1)
+        _record(config, seconds)
 
 
 @pytest.hookimpl(optionalhook=True)

@@ -1,10 +1,12 @@
-"""A pytest plugin that divides the tests into tiers, and skips those that need root. See tests/README.md."""
+"""A pytest plugin that selects a tier or a suite of tests, and skips those that need root."""
 
 import os
 import shutil
 from pathlib import Path
 
 import pytest
+
+from tests.suites import SUITES, is_in_suite
 
 QUICK_FOLDERS = ("tests/unit/", "tests/property/", "tests/sim/")
 API_PATHS = (
@@ -21,7 +23,7 @@ API_PATHS = (
 """The API tests of `scripts/test`: authorization, and what a deployment uses."""
 CLUSTER_FILE = "tests/e2e/test_application.py"
 PATHS = {"quick": QUICK_FOLDERS, "api": API_PATHS, "cluster": (CLUSTER_FILE,)}
-TIERS = (*PATHS, "merge", "nightly", "alone")
+TIERS = (*PATHS, "merge", "nightly")
 MARKS = {
     "lab": "needs root, for real engines or for hosts in network namespaces",
     "root": "needs root for another reason",
@@ -34,6 +36,7 @@ MARKS = {
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--tier", choices=TIERS, help="run only the tests of this tier")
+    parser.addoption("--suite", choices=SUITES, help="run only the tests of this suite")
     parser.addoption("--quick", dest="tier", action="store_const", const="quick", help="the same as --tier=quick")
 
 
@@ -53,9 +56,11 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    # The other tests are not reported as deselected, which would fail the run in CI.
     if tier := config.getoption("tier"):
-        # The other tiers are not reported as deselected, which would fail the run in CI.
         items[:] = [item for item in items if _tier(item) == tier]
+    if suite := config.getoption("suite"):
+        items[:] = [item for item in items if is_in_suite(suite, item.nodeid, _marks(item))]
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
@@ -66,11 +71,16 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
         pytest.skip(f"needs {', '.join(missing)}: run scripts/setup --dev as root")
 
 
+def _marks(item: pytest.Item) -> set[str]:
+    marks = {mark.name for mark in item.iter_markers()}
+    if getattr(getattr(item, "obj", None), "is_hypothesis_test", False):
+        marks.add("hypothesis")  # its plugin adds this mark too late
+    return marks
+
+
 def _tier(item: pytest.Item) -> str:
-    marks = {mark.name for mark in item.iter_markers()} & MARKS.keys()
-    if "alone" in marks:
-        return "alone"
-    if "nightly" in marks:
+    marks = _marks(item) & MARKS.keys()
+    if marks & {"nightly", "alone"}:
         return "nightly"
     if item.nodeid.startswith(CLUSTER_FILE):
         return "cluster"

@@ -14,6 +14,7 @@ USERSPACE_WIREGUARD = "PYSWARM_USERSPACE_WIREGUARD"
 """The environment variable for `userspace_wireguard`. A daemon that `init` or `join` starts gets no flags."""
 EXECUTOR = "PYSWARM_EXECUTOR"
 CGROUP_PARENT = "PYSWARM_CGROUP_PARENT"
+TIMEOUT_FACTOR = "PYSWARM_TIMEOUT_FACTOR"
 EXECUTORS = ("docker", "native")
 DEFAULT_CGROUP_PARENT = "/pyswarm"
 BUILD_TIMES, BUILD_PIECES = "times", "pieces"

@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import shutil
 import subprocess
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -14,8 +13,10 @@ from core.errors import InvalidArgument
 from pyswarm.client.compose.load import load
 from pyswarm.client.compose.output import compose_file
 from tests.compose.meaning import differences, of_compose, of_stack
+from tests.support.system.conda import conda_program
 
-PROGRAM = os.environ.get("PYSWARM_COMPOSE") or shutil.which("docker-compose")
+_COMPOSE = "docker-compose=5.5.1"
+_INSTALLATION = Path(__file__).parents[2] / ".clients/compose-5.5.1"
 OUTCOMES: Counter[str] = Counter()
 """For the summary of the run."""
 _VERSION_3 = re.compile(r"""^version: *["']?3.*$""", re.MULTILINE)
@@ -23,6 +24,11 @@ _INDENTED_AFTER_BREAK = re.compile(r'"(\\n)+ ')
 """Compose prints such a value as YAML that has lost the space, also for Compose itself."""
 _DOLLAR_IN_KEY = re.compile(r'^ *".*\$.*": ', re.MULTILINE)
 """Compose prints it as `$$`, and reads that as two dollars, because keys are not interpolated."""
+
+
+def compose_program() -> str:
+    """Return the path of Docker Compose, and install it if necessary."""
+    return os.environ.get("PYSWARM_COMPOSE") or str(conda_program(_COMPOSE, "docker-compose", _INSTALLATION))
 
 
 def without_version(text: str) -> str:
@@ -44,7 +50,7 @@ def compare(
     """
     environment = _environment(folder, variables)
     flags = [word for flag, values in (("-f", paths), ("--profile", profiles)) for it in values for word in (flag, it)]
-    command = [str(PROGRAM), *flags, "config", *([] if check else ["--no-consistency"])]
+    command = [compose_program(), *flags, "config", *([] if check else ["--no-consistency"])]
     in_json = _output([*command, "--format", "json"], folder, environment)
     with chdir(folder):
         try:
@@ -71,7 +77,7 @@ def compare(
 
 def printed_by_compose(folder: Path, paths: Sequence[str], variables: Mapping[str, str]) -> str:
     """Return Compose's reading in JSON, or nothing if it refuses the project."""
-    command = [str(PROGRAM), *(f"--file={path}" for path in paths), "config", "--format", "json"]
+    command = [compose_program(), *(f"--file={path}" for path in paths), "config", "--format", "json"]
     return _output(command, folder, _environment(folder, variables))
 
 

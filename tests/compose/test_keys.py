@@ -10,7 +10,7 @@ from jsonschema import Draft202012Validator
 
 from pyswarm.client.compose import keys, schema
 from pyswarm.client.compose.document import StackError, parse
-from tests.compose.comparison import PROGRAM
+from tests.compose.comparison import compose_program
 
 VALUES = (None, True, 1, 1.0, 1.5, "", "text", [], [1], {})
 NAMES = ("unknown", "x-own", "Upper", "a b", "", "two\nlines")
@@ -26,8 +26,7 @@ pytestmark = pytest.mark.nightly
 
 @pytest.fixture
 def embedded() -> dict[str, Any]:
-    assert PROGRAM
-    program = Path(PROGRAM).read_bytes()
+    program = Path(compose_program()).read_bytes()
     middle = program.index(b'"$id": "compose_spec.json"')
     text = program[program.rindex(b"{", 0, middle) : middle + 2**20].decode(errors="replace")
     return json.JSONDecoder().raw_decode(text)[0]

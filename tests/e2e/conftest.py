@@ -5,10 +5,20 @@ from collections.abc import Iterator
 
 import pytest
 
+from pyswarm.daemon.config import TIMEOUT_FACTOR
 from tests.e2e.shared_cluster import SharedCluster
 from tests.support.lab.cluster import Cluster
+from tests.support.lab.timing import timeout_factor_of
 
 _CREATION_SECONDS = 300
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _timeout_factor(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Give the daemons that the file starts their timeout factor."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv(TIMEOUT_FACTOR, str(timeout_factor_of(request.node.nodeid)))
+        yield
 
 
 @pytest.fixture(scope="session")

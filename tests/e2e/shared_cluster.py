@@ -1,5 +1,6 @@
 """A cluster of five hosts that several test files use in turn, because it takes long to create one."""
 
+import os
 import warnings
 from collections import Counter
 from contextlib import ExitStack, suppress
@@ -9,6 +10,7 @@ from core.errors import PyswarmError
 from core.settings.routes import ROUTER_NAME
 from pyswarm.client.errors import unless_not_found
 from pyswarm.client.router import read_router, update_router
+from pyswarm.daemon.config import TIMEOUT_FACTOR
 from pyswarm.tools.dev import OWN_FOLDER, Host
 from tests.support.lab.cluster import ENGINE_SOCKET, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.volumes import volumes
@@ -28,10 +30,12 @@ class SharedCluster:
         self._cluster: Cluster | None = None
         self._new: State = {}
         """The state of the cluster before its first use."""
+        self._timeout_factor = ""
 
     def take(self) -> Cluster:
         """Return a cluster of three managers and two workers that is in the same state as a new one."""
-        if self._cluster is None or not self._is_restored(self._cluster):
+        has_other_timeouts = self._timeout_factor != os.environ[TIMEOUT_FACTOR]
+        if self._cluster is None or has_other_timeouts or not self._is_restored(self._cluster):
             self.take_hosts().form()
         assert self._cluster is not None
         if not self._new:
@@ -41,6 +45,7 @@ class SharedCluster:
     def take_hosts(self) -> Cluster:
         """Return five new hosts. If the caller forms a cluster of them, `take` returns this cluster later."""
         self.close()
+        self._timeout_factor = os.environ[TIMEOUT_FACTOR]
         self._cluster = self._stack.enter_context(new_hosts(managers=3, workers=2))
         return self._cluster
 

@@ -3,12 +3,7 @@
 import os
 import subprocess
 import sys
-from io import BytesIO
 from pathlib import Path
-
-import pytest
-
-from tests import run as runner
 
 PROJECT = Path(__file__).parents[2]
 
@@ -88,19 +83,3 @@ def test_time_limit_does_not_end_the_run_during_the_report_of_a_failure(tmp_path
     done = run(tmp_path, source, "-p", "pytest_timeout", "-p", "tests.conftest", "--timeout", "1")
     assert done.returncode == 1, done.stdout
     assert "failed twice: test_sample.py::test_fails" in done.stdout
-
-
-def test_failures_during_a_stall_of_the_kernel_are_told_apart(monkeypatch):
-    monkeypatch.setattr(runner.time, "time", lambda: 1000.0)
-    stalls = runner.Stalls()
-    stalls.follow(BytesIO(b"0,2,3,-;BUG: workqueue lockup - pool cpus=1 stuck for 33s!\n"))
-    stalls.follow(BytesIO(b"6,1,2,-;eth0: link up\n"))
-    assert stalls.times == [1000.0]
-
-    def report(start, stop):
-        return pytest.TestReport("test", ("", 0, ""), {}, "failed", None, "call", start=start, stop=stop)
-
-    assert stalls.overlap(report(start=700.0, stop=1010.0))
-    assert stalls.overlap(report(start=940.0, stop=990.0))
-    assert not stalls.overlap(report(start=1001.0, stop=1100.0))
-    assert not stalls.overlap(report(start=700.0, stop=800.0))

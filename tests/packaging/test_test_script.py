@@ -11,15 +11,16 @@ import pytest
 PROJECT = Path(__file__).parents[2]
 PYTHON = """
 case "$*" in
-*tests.progress*) echo "${REVISION:-one}"; exit ;;
+*tests.suites*) echo release gallery; exit ;;
 *lab.probe*) echo "${OBSTACLE:-}"; exit ;;
 *--tier=*) part=$(echo "$*" | sed 's/.*--tier=\\([a-z]*\\).*/\\1/') ;;
+*--suite=*) part=$(echo "$*" | sed 's/.*--suite=\\([a-z]*\\).*/\\1/') ;;
 *clients*) part=clients ;;
 *) exit ;;
 esac
 case "$*" in *--second-tries*) part="$part-with-second-tries" ;; esac
 echo "$part" >>ran
-[ "$part" != "${INTERRUPT:-}" ] || kill -KILL 0
+[ "$part" != "${STARVE:-}" ] || exit 75
 [ "$part" != "${FAIL:-}" ]
 """
 PROGRAMS = {
@@ -28,10 +29,9 @@ PROGRAMS = {
     "scripts/check": '[ check != "${FAIL:-}" ]',
     "bin/unshare": '[ unshare != "${FAIL:-}" ]',
     "bin/id": 'echo "${USER_ID:-0}"',
-    "bin/docker-compose": "echo 2.0",
 }
 DEFAULT = ["quick", "api", "cluster"]
-ALL = [*DEFAULT, "merge", "nightly", "alone", "clients"]
+ALL = ["release", "gallery", "clients"]
 
 
 class Result(NamedTuple):
@@ -56,7 +56,7 @@ def script(tmp_path):
     return run
 
 
-def test_only_the_merge_tier_has_second_tries(script):
+def test_default_run_has_no_second_tries(script):
     assert script() == (0, DEFAULT)
     assert script("--merge") == (0, ["merge-with-second-tries"])
 
@@ -85,13 +85,20 @@ def test_cluster_that_cannot_run_is_left_out_except_in_ci(script, capfd, machine
     assert reason in capfd.readouterr().err
 
 
-@pytest.mark.parametrize(("failing", "exit_code"), [("", 0), ("quick", 1), ("merge", 1)])
-def test_all_continues_with_the_interrupted_part_and_starts_again_after_its_end(script, failing, exit_code):
-    assert script("--all", INTERRUPT="nightly", FAIL=failing) == (-9, ALL[:-2])
-    assert script("--all") == (exit_code, ["nightly", "alone", "clients"])
-    assert script("--all", FAIL="clients") == (1, ALL)
+def test_release_and_other_suites_run_with_one_command(script):
+    assert script("--release") == (0, ["release"])
+    assert script("--release", FAIL="check") == (1, [])
+    assert script("--suite", "gallery", FAIL="gallery") == (1, ["gallery"])
+    assert script("--suite", "gallery", STARVE="gallery") == (os.EX_TEMPFAIL, ["gallery"])
 
 
-def test_all_starts_again_if_the_code_has_changed(script):
-    script("--all", INTERRUPT="clients")
-    assert script("--all", REVISION="two") == (0, ALL)
+def test_all_runs_each_suite_whatever_the_others_do(script):
+    assert script("--all") == (0, ALL)
+    assert script("--all", FAIL="release") == (1, ALL)
+    assert script("--all", STARVE="release") == (os.EX_TEMPFAIL, ALL)
+    assert script("--all", STARVE="release", FAIL="clients") == (1, ALL)
+
+
+def test_only_the_first_shard_runs_the_clients(script):
+    assert script("--all", "--shard", "1/12").parts == ALL
+    assert script("--all", "--shard=11/12").parts == ALL[:-1]

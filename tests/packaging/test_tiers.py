@@ -47,8 +47,9 @@ def project(tmp_path: Path) -> Path:
     tmp_path.chmod(0o700)
     for folder in ("unit", "e2e"):
         (tmp_path / "tests" / folder).mkdir(parents=True)
-    for name in ("tiers.py", "run.py", "progress.py", "schedule.py", "strict.py", "unprivileged.py"):
+    for name in ("tiers.py", "run.py", "results.py", "schedule.py", "starvation.py", "strict.py", "suites.py"):
         shutil.copy(TESTS / name, tmp_path / "tests")
+    shutil.copy(TESTS / "unprivileged.py", tmp_path / "tests")
     (tmp_path / "tests/durations.json").write_text("{}")
     (tmp_path / "pytest.ini").write_text("[pytest]\naddopts = -p tests.tiers -rA\n")
     (tmp_path / "tests/unit/test_a.py").write_text(UNIT)
@@ -77,8 +78,7 @@ def test_each_test_is_in_exactly_one_tier(project):
     assert collected("--tier=cluster") == ["cluster"]
     assert collected("--quick") == ["plain", "unmarked"]
     assert collected("--tier=merge") == ["main_path", "more", "own_hosts", "program", "root", "slow", "with_docker"]
-    assert collected("--tier=nightly") == ["long", "nightly"]
-    assert collected("--tier=alone") == ["machines"]
+    assert collected("--tier=nightly") == ["long", "machines", "nightly"]
 
 
 @pytest.mark.root
@@ -121,13 +121,6 @@ def test_slowest_files_run_first_and_users_of_the_shared_cluster_together(projec
     assert after["quick"] == {"kept": 1}
     assert after["merge"].keys() == before.keys() - {"tests/e2e/test_deleted.py"}
     assert not after["merge"].items() & before.items()
-
-
-def test_time_of_fixtures_is_recorded_apart(project):
-    fixture = "import pytest, time\n@pytest.fixture\ndef hosts(): time.sleep(1)\ndef test_it(hosts): pass\n"
-    (project / "tests/e2e/test_b.py").write_text(fixture)
-    run(project, "--tier=merge", "--record-durations", "tests/e2e")
-    assert "tests/e2e/test_b.py" in json.loads((project / "tests/durations.json").read_text())["merge setup"]
 
 
 def test_shards_divide_the_files_by_their_durations_even_after_an_interruption(project):

@@ -14,7 +14,14 @@ from core.model import GenericResource
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import Choice, IntRange
 from pyswarm.common.socket_path import DEFAULT_SOCKET
-from pyswarm.daemon.config import CGROUP_PARENT, DEFAULT_CGROUP_PARENT, EXECUTOR, EXECUTORS, USERSPACE_WIREGUARD
+from pyswarm.daemon.config import (
+    CGROUP_PARENT,
+    DEFAULT_CGROUP_PARENT,
+    EXECUTOR,
+    EXECUTORS,
+    TIMEOUT_FACTOR,
+    USERSPACE_WIREGUARD,
+)
 
 _LEVELS = Choice(["debug", "info", "warning", "error"])
 
@@ -84,7 +91,8 @@ def _checked_cgroup(context: click.Context, parameter: click.Parameter, path: st
     type=IntRange(1, 20),
     default=1,
     show_default=True,
-    help="Multiplies the timeouts of connections to other nodes. Raise it on slow networks.",
+    envvar=TIMEOUT_FACTOR,
+    help=f"Multiplies the timeouts of connections to other nodes. Raise it on slow networks (${TIMEOUT_FACTOR}).",
 )
 @click.option(
     "--userspace-wireguard",

@@ -12,7 +12,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from pyswarm.common.socket_path import DEFAULT_SOCKET
-from pyswarm.daemon.config import CGROUP_PARENT, EXECUTOR, USERSPACE_WIREGUARD
+from pyswarm.daemon.config import CGROUP_PARENT, EXECUTOR, TIMEOUT_FACTOR, USERSPACE_WIREGUARD
 from pyswarm.daemon.node.state import DEFAULT_STATE_DIR, NODE_FILE
 from pyswarm.tools.dev import disk as own_disk
 from pyswarm.tools.dev import image
@@ -321,7 +321,8 @@ class Host:
 def _common_environment() -> dict[str, str]:
     """Return the environment for processes on a host, without this machine's proxies and other settings."""
     here = str(Path(sys.executable).parent)
-    keep = {key: os.environ[key] for key in ("TERM", "LANG", "LC_ALL", USERSPACE_WIREGUARD) if key in os.environ}
+    kept = ("TERM", "LANG", "LC_ALL", TIMEOUT_FACTOR, USERSPACE_WIREGUARD)
+    keep = {key: os.environ[key] for key in kept if key in os.environ}
     system = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
     if folder := os.environ.get(OTHER_ENGINE):
         if not (Path(folder).is_absolute() and any(Path(folder, "usr").glob("*bin/dockerd"))):

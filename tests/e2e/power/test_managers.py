@@ -3,7 +3,7 @@
 import os
 import time
 from collections.abc import Callable, Iterator
-from random import Random
+from random import Random, randrange
 
 import pytest
 
@@ -12,7 +12,7 @@ from tests.support.lab.routes import create_backend
 from tests.support.servers.pebble import run_pebble, serial_numbers
 from tests.support.waiting import wait_for
 
-SEED = int(os.environ.get("PYSWARM_POWER_SEED") or Random().randrange(10**6))
+SEED = int(os.environ.get("PYSWARM_POWER_SEED") or randrange(10**6))
 TIMEOUT = 180.0
 VICTIMS = (3, 1, 2, 3)
 """For each cut, how many managers lose power. The leader is always one of them."""

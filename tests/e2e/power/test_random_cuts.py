@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from itertools import count
 from pathlib import Path
-from random import Random
+from random import Random, randrange
 
 import pytest
 
@@ -27,7 +27,7 @@ from tests.support.waiting import wait_for
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 
 CUTS = int(os.environ.get("PYSWARM_POWER_CUTS") or (100 if os.environ.get("PYSWARM_TEST_LONG") else 20))
-SEED = int(os.environ.get("PYSWARM_POWER_SEED") or Random().randrange(10**6))
+SEED = int(os.environ.get("PYSWARM_POWER_SEED") or randrange(10**6))
 TIMEOUT = 240.0
 WEIGHTS = {"deploy": 5, "backup": 2, "restore": 2, "move": 2, "rotate": 1, "renew": 1, "secret": 1}
 

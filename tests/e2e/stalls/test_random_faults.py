@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from datetime import datetime
 from pathlib import Path
-from random import Random
+from random import Random, randrange
 from textwrap import indent
 
 import pytest
@@ -35,7 +35,7 @@ from tests.support.waiting import wait_for
 pytestmark = [pytest.mark.lab, pytest.mark.alone]
 
 FAULTS = int(os.environ.get("PYSWARM_STALL_FAULTS") or (200 if os.environ.get("PYSWARM_TEST_LONG") else 12))
-SEED = int(os.environ.get("PYSWARM_STALL_SEED") or Random().randrange(10**6))
+SEED = int(os.environ.get("PYSWARM_STALL_SEED") or randrange(10**6))
 IMAGES = ("postgres", str(Path(__file__).parents[1] / "releases/django"))
 NODES = ("m1", "m2", "m3")
 DEPLOYMENT_CHANCE = 0.5

@@ -17,7 +17,7 @@ from typing import Any
 
 import structlog
 
-from tests.progress import revision
+from tests.results import revision
 from tests.support.raft_sim.faults import KINDS
 from tests.support.raft_sim.fuzz import RULES, SEEDS_FOR_ALL_FAULTS, run_seed
 

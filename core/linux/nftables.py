@@ -1,9 +1,13 @@
 """Runs nftables commands in this process. Starting a process for each change would take 20 to 60 ms."""
 
 import ctypes
+import os
+import re
 import threading
-from contextlib import closing
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from functools import cached_property
+from pathlib import Path
 
 from core.errors import FailedPrecondition, Unavailable
 from core.linux.filter_events import FilterEvents
@@ -11,6 +15,11 @@ from core.linux.filter_events import FilterEvents
 _LIBRARY = "libnftables.so.1"
 _LOCK = threading.Lock()
 """One for the whole process: all contexts of the library share a list of interfaces, which each command frees."""
+_SELECT_LIMIT = 1024
+"""The library calls select(), and aborts the process if its socket's descriptor is not below this number."""
+_PLACEHOLDER = os.open(os.devnull, os.O_RDONLY)
+_LOW_DESCRIPTOR = os.dup(_PLACEHOLDER)
+"""Reserved at the import, while the process has few descriptors."""
 
 
 class Nftables:
@@ -37,6 +46,7 @@ class Nftables:
             self._context = library.nft_ctx_new(0)
         if not self._context:
             raise Unavailable("cannot open a connection to nftables: the daemon needs the capability NET_ADMIN")
+        self._may_have_high_descriptor = _descriptor_table_size() > _SELECT_LIMIT
         library.nft_ctx_buffer_output(self._context)
         library.nft_ctx_buffer_error(self._context)
 
@@ -49,13 +59,30 @@ class Nftables:
         with _LOCK:
             if self._context is None:  # libnftables would crash
                 raise FailedPrecondition("the connection to nftables is closed")
-            failed = self._library.nft_run_cmd_from_buffer(self._context, commands.encode())
+            with self._on_low_descriptor():
+                failed = self._library.nft_run_cmd_from_buffer(self._context, commands.encode())
             # Read both buffers after each run, because only reading empties them.
             output: str = self._library.nft_ctx_get_output_buffer(self._context).decode()
             error: str = self._library.nft_ctx_get_error_buffer(self._context).decode().strip()
         if failed:
             raise FailedPrecondition(f"nftables: {error or 'unknown error'}")
         return output
+
+    @contextmanager
+    def _on_low_descriptor(self) -> Iterator[None]:
+        """Let the library use its socket through a descriptor that select() accepts."""
+        if not self._may_have_high_descriptor:  # most processes need not rely on the library's private structures
+            yield
+            return
+        # `struct nft_ctx` begins with a pointer to `struct mnl_socket`, which begins with the descriptor.
+        descriptor = ctypes.POINTER(ctypes.c_int).from_address(self._context).contents
+        own = descriptor.value
+        descriptor.value = os.dup2(own, _LOW_DESCRIPTOR, inheritable=False)
+        try:
+            yield
+        finally:
+            descriptor.value = own
+            os.dup2(_PLACEHOLDER, _LOW_DESCRIPTOR, inheritable=False)
 
     @cached_property
     def sender(self) -> int:
@@ -74,3 +101,9 @@ class Nftables:
             if self._context:
                 self._library.nft_ctx_free(self._context)
                 self._context = None
+
+
+def _descriptor_table_size() -> int:
+    """Return a number above each descriptor that this process has had so far."""
+    [size] = re.findall(rb"^FDSize:\s*(\d+)", Path("/proc/self/status").read_bytes(), re.MULTILINE)
+    return int(size)

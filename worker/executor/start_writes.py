@@ -22,6 +22,8 @@ _FIRST_PAUSE = 0.5
 _LONGEST_PAUSE = 5.0
 _QUIET_TIME = 120 * SECOND
 """A conversion counts as stuck after this time without a write."""
+_LONGEST_CONVERSION = 30 * 60.0
+"""After this time (s), failed health checks count again: a broken server may keep writing its log to the volume."""
 _START_TIME_FIELD = 19
 """The index in /proc/PID/stat, counted from the field after the command's name."""
 
@@ -32,7 +34,8 @@ IsConverting = Callable[[], Awaitable[bool]]
 async def finish_conversion(container: Container, is_converting: IsConverting) -> None:
     """Wait while a container that has never been healthy converts its data. A stop could leave that unreadable."""
     ends = (container.healthy, container.ended)
-    while not any(end.done() for end in ends) and await is_converting():
+    deadline = time.monotonic() + _LONGEST_CONVERSION
+    while not any(end.done() for end in ends) and time.monotonic() < deadline and await is_converting():
         await asyncio.wait(ends, timeout=_QUIET_TIME / SECOND, return_when=asyncio.FIRST_COMPLETED)
         if container.is_healthy:
             container.forget_failed_checks()

@@ -133,6 +133,15 @@ async def test_failed_checks_count_only_if_the_conversion_ends_without_health(mo
     assert container.unhealthy.done() is not gets_healthy
 
 
+async def test_failed_checks_count_in_the_end_for_a_server_that_never_stops_writing(monkeypatch):
+    monkeypatch.setattr(start_writes, "_QUIET_TIME", 1)
+    monkeypatch.setattr(start_writes, "_LONGEST_CONVERSION", 0.05)
+    container = Container("c1")
+    container.record_health(False)
+    await finish_conversion(container, AsyncMock(return_value=True))
+    assert container.unhealthy.done()
+
+
 def test_running_task_has_written_but_no_longer_converts():
     status = TaskStatus(state=TaskState.STARTING, has_written=True, is_converting=True)
     step = machine.next_step(status.state, TaskState.RUNNING, released=False)

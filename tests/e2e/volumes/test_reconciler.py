@@ -245,6 +245,7 @@ async def test_source_of_a_move_expires_unless_it_is_adopted(engine, node, home)
     assert (node.data(home.name) / "file").read_text() == "rows"
     (copy,) = (await node.order(replace(moved, generation=4))).copies_of(home.name)
     folder = await node.storage.complete_folder(home.name, copy.id)
+    assert (await node.order()).copies_of(home.name)  # its time runs from the first check that finds it
     node.clock.advance(KEEP_TIME)
     assert (await node.order()).copies_of(home.name) == []
     await eventually("the data is deleted", lambda: not list(folder.parents[1].glob(".trash/*")))

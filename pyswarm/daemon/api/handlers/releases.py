@@ -100,8 +100,7 @@ async def inspect(request: web.Request) -> web.Response:
     During the watch, `WatchTime` has its planned length. Then [`Evidence`](watch.md#the-evidence) says what it saw.
     `KeptWorse` is set if it has succeeded although paths became worse, and `Recovered` once they have worked again.
     While a service has old and new tasks for a switch, `Switched` says whether the new ones have the clients.
-    `Pools` is `old` while connection pools still use the old tasks, and `new` once they have moved. Only a manager of
-    version 0.5.0 sets `SecondWatch`, while it repeats the watch for them.
+    `Pools` is `old` while connection pools still use the old tasks, and `new` once they have moved.
     """
     cluster, stack, number = control(request), request.match_info["stack"], request.match_info["number"]
     view, _ = await cluster.read_state()

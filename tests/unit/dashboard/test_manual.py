@@ -19,4 +19,4 @@ def test_each_link_leads_to_a_page_and_its_heading():
 
 
 def test_link_to_a_file_outside_the_manual_becomes_text():
-    assert "<a>Experimental</a>" in page_of("docs/reference/networks.md")
+    assert "<a>changelog</a>" in page_of("docs/reference/upgrades.md")

@@ -16,6 +16,8 @@ if TYPE_CHECKING:  # commands start faster without the model
 PREFIX = "pyswarm.canary."
 MIN_REQUESTS = 100
 """The number of requests that new tasks must get in each step before they count as good."""
+MAX_CANARY_REPLICAS = 250
+"""A promotion changes all tasks in one log entry."""
 
 
 def _steps(text: str) -> tuple[int, ...]:

@@ -1,6 +1,7 @@
 """The control API. The leader validates and executes users' requests; other managers forward requests to the leader."""
 
-from manager.control.api import ControlApi, Filters, Rotations
+from manager.control.api import ControlApi, Filters
+from manager.control.cluster import Rotations
 from manager.control.control import Control
 from manager.control.leader_forwarding import RoutedControl
 from manager.control.remote import add_control_to_server

@@ -1,7 +1,6 @@
 """The interface of the control API, in the types of core.model."""
 
 from collections.abc import AsyncGenerator, Mapping, Sequence
-from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol, TypeVar
 
 from core.model import (
@@ -34,25 +33,13 @@ from core.model import (
 )
 from core.model.autoscale import AutoscaleStatus
 from core.model.traffic import NO_REPORTS, RoutingStatus
+from manager.control.cluster import Rotations
 from manager.diagnosis import Finding, ServiceStatus
 from manager.diagnosis.counts import TaskCounts
 from manager.state.store import Kind, View
 from manager.streams.watch import Changes, Selector
 
 K = TypeVar("K", bound=StoreObject)
-
-
-@dataclass(frozen=True, slots=True)
-class Rotations:
-    """The keys and tokens that `update_cluster` replaces."""
-
-    worker_token: bool = False
-    manager_token: bool = False
-    unlock_key: bool = False
-    root_cert: bytes = b""
-    """The new root certificate (PEM), with the key `root_key`. If empty, a change of the spec's `force_rotate` creates
-    a new root."""
-    root_key: bytes = field(default=b"", repr=False)
 
 
 NO_ROTATIONS = Rotations()

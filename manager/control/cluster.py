@@ -1,6 +1,6 @@
 """Transactions that change the cluster object."""
 
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 
 from core.docker.image_cache import OFF
 from core.errors import FailedPrecondition, InvalidArgument, OutOfSequence
@@ -12,12 +12,24 @@ from identity.certificates import root_fingerprint
 from identity.root import check_root, create_root
 from manager.ca.cluster import rotate_tokens, with_unlock_key
 from manager.ca.rotation import begin_rotation, signing
-from manager.control.api import Rotations
 from manager.dispatcher.info import time_on_former_period
 from manager.networks.conversion import with_conversion
 from manager.state.store import Transaction, View
 from manager.state.store.level import level_of
 from manager.storage.volumes.runs import why_no_target
+
+
+@dataclass(frozen=True, slots=True)
+class Rotations:
+    """The keys and tokens that `update_cluster` replaces."""
+
+    worker_token: bool = False
+    manager_token: bool = False
+    unlock_key: bool = False
+    root_cert: bytes = b""
+    """The new root certificate (PEM), with the key `root_key`. If empty, a change of the spec's `force_rotate` creates
+    a new root."""
+    root_key: bytes = field(default=b"", repr=False)
 
 
 def read_cluster(view: View) -> Cluster:

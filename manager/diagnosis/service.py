@@ -22,6 +22,7 @@ from manager.networks import ambiguous_names
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_details import REQUESTED_ROLLBACK, failure_of
 from manager.orchestrator.update_status import HALTED, ROLLING, author_of_revert, state_of
+from manager.queries.canary_steps import awaited
 from manager.queries.finding import (
     ROLLBACK_WARNING,
     START_TIME,
@@ -43,7 +44,6 @@ from manager.state.store import View
 from manager.storage.volumes import findings
 from manager.storage.volumes.unnamed_findings import of_used_data
 from manager.teams import policy
-from manager.trials.canary import awaited
 from manager.workloads.cron_findings import of_cron_job
 
 _ABOUT_THE_SPEC = (Code.FAILURES, Code.NOT_RESTARTED, Code.UPDATE, Code.ROLLED_BACK, Code.KILLED, Code.OUT_OF_MEMORY)

@@ -15,6 +15,7 @@ from manager.diagnosis.service import has_recovered, of_service
 from manager.diagnosis.sidecars import in_run_of_main
 from manager.orchestrator.restart import is_filled
 from manager.orchestrator.update_status import failure_message, state_of
+from manager.queries.canary_steps import awaited
 from manager.queries.conditions import RUNS, condition_of
 from manager.queries.finding import ADVISORIES, Finding
 from manager.queries.members import quorum_of
@@ -36,7 +37,6 @@ from manager.queries.tasks import (
 from manager.queries.update_order import goes_on_without
 from manager.queries.waits import may_still_run, runs_to_its_end
 from manager.state.store import View
-from manager.trials.canary import awaited
 
 _EXITED_WITH_0 = "the command exited with 0; to run it as a job, use --mode replicated-job"
 _SHORTEST_REJECTION = 30 * SECOND

@@ -13,6 +13,7 @@ from core.settings.canary import MIN_REQUESTS, Canary
 from core.settings.service import settings_of
 from core.units import format_duration
 from manager.orchestrator.update_details import canary_errors, with_message
+from manager.queries.canary_steps import awaited_in_step, has_passed_step
 from manager.queries.conditions import RUNS, condition_of
 from manager.queries.tasks import counts_as_running, is_live, is_wanted, replicas_of
 from manager.routing.traffic import REPORT_DELAY, ServiceTraffic
@@ -68,7 +69,7 @@ def advance_canary(
         undo_trial(tx, service, canary_errors(counts), now)
         return
     running = sum(condition_of(tx, task) in RUNS for task in canaries)
-    if running and not seen.refusing_since and _has_passed(status, settings, now):
+    if running and not seen.refusing_since and has_passed_step(status, settings, now):
         if status.step + 1 < len(settings.steps):
             status = replace(status, step=status.step + 1, step_started_at=0)
         elif not settings.is_manual:
@@ -187,14 +188,6 @@ def _with_counts(status: Trial, new: RouteCounts, old: RouteCounts) -> Trial:
     )
 
 
-def _is_over(status: Trial, settings: Canary, now: int) -> bool:
-    return 0 < status.step_started_at <= now - settings.interval
-
-
-def _has_passed(status: Trial, settings: Canary, now: int) -> bool:
-    return _is_over(status, settings, now) and (not status.share or status.requests >= MIN_REQUESTS)
-
-
 def _free_slots(view: View, service: Service, canaries: Iterable[Task]) -> list[int]:
     """Return the slots without a canary. Those whose old task has ended for good come first."""
     taken = {task.slot for task in canaries}
@@ -215,25 +208,9 @@ def _message(service: Service, status: Trial, settings: Canary, now: int) -> str
     if not status.step_started_at:
         return f"{step}: starting new tasks for {share}% of the requests"
     text = f"{step}: new tasks get {share}% of the requests"
-    if wait := _awaited(service.spec.name, status, settings, now):
+    if wait := awaited_in_step(service.spec.name, status, settings, now):
         return f"{text}; waiting for {wait}"
     return f"{text} for {format_duration(settings.interval)}"
-
-
-def awaited(service: Service, now: int) -> str:
-    """Return what the service's canary waits for besides the end of its interval; empty if there is nothing."""
-    status, settings = service.trial, settings_of(service.spec).canary if service.trial else None
-    if status is None or settings is None or not status.step_started_at or not replicas_of(service):
-        return ""
-    return _awaited(service.spec.name, status, settings, now)
-
-
-def _awaited(name: str, status: Trial, settings: Canary, now: int) -> str:
-    if settings.is_manual and status.step + 1 == len(settings.steps):
-        return f"`pyswarm service promote {name}`"
-    if _is_over(status, settings, now) and not _has_passed(status, settings, now):
-        return f"{MIN_REQUESTS} responses, or for `pyswarm service promote {name}`"
-    return ""
 
 
 def _store(tx: Transaction, service: Service, status: Trial, message: str, stored_at: int, now: int) -> bool:

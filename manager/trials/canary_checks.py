@@ -3,7 +3,7 @@
 from core.errors import FailedPrecondition, InvalidArgument
 from core.model import EndpointSpec, PublishMode, Service, ServiceMode, ServiceSpec, Volume
 from core.settings import volumes
-from core.settings.canary import FAMILY
+from core.settings.canary import FAMILY, MAX_CANARY_REPLICAS
 from core.settings.routes import route_fields
 from core.settings.service import settings_of
 from manager.queries.lookup import find_service
@@ -11,9 +11,6 @@ from manager.queries.mounts import mounted_by
 from manager.queries.update_order import ORDERED, is_ordered
 from manager.state.store import Transaction, View
 from manager.trials.status import needs_canary, old_spec, promote
-
-MAX_REPLICAS = 250
-"""A promotion changes all tasks in one log entry."""
 
 
 def check_canary(view: View, spec: ServiceSpec, service: Service | None) -> None:
@@ -49,8 +46,8 @@ def obstacle(spec: ServiceSpec) -> str:
         return f"it is {'a job' if spec.mode.is_job else 'global'}: use a replicated service"
     if is_ordered(spec):
         return f"an ordered service runs one task in each slot: remove the label {ORDERED}"
-    if (spec.replicas or 0) > MAX_REPLICAS:
-        return f"it has more than {MAX_REPLICAS} replicas: use fewer"
+    if (spec.replicas or 0) > MAX_CANARY_REPLICAS:
+        return f"it has more than {MAX_CANARY_REPLICAS} replicas: use fewer"
     if address := next(filter(None, (network.address for network in spec.task.networks)), ""):
         return f"two tasks cannot share the fixed address {address}: remove the address"
     if any(port.publish_mode is PublishMode.HOST for port in (spec.endpoint or EndpointSpec()).ports):

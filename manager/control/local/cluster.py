@@ -6,7 +6,8 @@ from core.model import (
     TokenChange,
 )
 from manager.control import cluster as clusters
-from manager.control.api import NO_ROTATIONS, Rotations
+from manager.control.api import NO_ROTATIONS
+from manager.control.cluster import Rotations
 from manager.control.local.base import ControlBase
 from manager.control.validation import (
     validate_cluster_spec,

@@ -29,8 +29,8 @@ from core.settings.one_offs import OF_STACK
 from core.settings.releases import Cause
 from core.settings.stacks import has_prefix, is_in_stack
 from core.units import format_duration
-from manager.control.kinds import writes_of
 from manager.control.services import delete_service
+from manager.control.stack_objects import remove_stack_object
 from manager.control.superseding import set_expiry, supersede
 from manager.queries.bindings import users_of
 from manager.queries.mounts import Mounted, mounted_by
@@ -115,7 +115,7 @@ def remove_expired(tx: Transaction, stack: str, expiry: Expiry, ids: IdSource, n
     for item in items:
         with suppress(PyswarmError):  # it is in use, or was removed with another version
             if is_in_stack(stack, item.spec.name, item.spec.labels):
-                writes_of(type(item)).remove(tx, item.id)
+                remove_stack_object(tx, type(item), item.id)
     if environment := tx.named(Environment, stack):
         tx.delete(Environment, environment.id)
     left = [name for name in expiry.volumes if _is_left(tx, stack, name)]

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from core.model import Release, ReleasedService, Service, Task
 from core.settings.releases import Action, Method, Progress, Revert
 from core.settings.service import settings_of
-from manager.control.releases.service_progress import READY, Verdict
+from manager.control.releases.standing import READY, Verdict
 from manager.queries.clients import has_active_version, is_switched
 from manager.queries.conditions import serving_tasks
 from manager.queries.releases import changed_services, has_mark, is_first, is_past_watch, services_of, unpacked

@@ -11,7 +11,7 @@ from core.model import PoolMove, Release, Service
 from core.settings.releases import Progress
 from core.settings.service import settings_of
 from core.settings.stops import StopReason
-from manager.control.releases.service_progress import READY, Verdict
+from manager.control.releases.standing import READY, Verdict
 from manager.orchestrator.restart import is_stopping
 from manager.queries.clients import is_switched, pool_move_of, tasks_with_pools
 from manager.queries.releases import changed_services, services_of

@@ -12,7 +12,8 @@ from core.units import format_duration
 from manager.control.releases.backups import last_backup_progress
 from manager.control.releases.exposure import with_waits_for_servers
 from manager.control.releases.one_shots import busy_one_shots
-from manager.control.releases.service_progress import READY, ServiceJudge, Verdict
+from manager.control.releases.service_progress import ServiceJudge
+from manager.control.releases.standing import READY, Verdict
 from manager.control.releases.update_plan.changes import GroupChange
 from manager.control.releases.update_plan.plan import why_unplaceable
 from manager.control.services import port_holders

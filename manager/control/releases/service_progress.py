@@ -1,7 +1,6 @@
 """Judges one service that has its spec from a release, by its status and its findings."""
 
-from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from sys import maxsize
 
 from core.model import (
@@ -28,7 +27,8 @@ from manager.control.releases.allowed_waits import end_of_allowed_waits
 from manager.control.releases.first_crashes import has_only_crashed
 from manager.control.releases.one_shots import is_busy
 from manager.control.releases.restarts import force_update_of
-from manager.diagnosis import Code, Finding, Phase, RouteCheck, ServiceStatus, Severity, status_of
+from manager.control.releases.standing import Verdict
+from manager.diagnosis import Code, Finding, Phase, RouteCheck, Severity, status_of
 from manager.diagnosis.remedies import exceeded_default, has_failed, lacked_host_memory, reason_of
 from manager.diagnosis.status import skipped_slots
 from manager.orchestrator.restart import stop_deadline
@@ -50,31 +50,8 @@ from manager.queries.waits import lost_migration, unknown_end
 from manager.state.store import PENDING, View
 from manager.trials.switch import can_switch, watch_end
 
-READY = (Progress.WATCHING, Progress.RETIRING, Progress.DONE)
 MAX_ATTEMPTS = 3
 """A one-shot service fails its release with this number of failed tasks in a slot."""
-
-
-@dataclass(frozen=True, slots=True)
-class Verdict:
-    progress: Progress
-    waits_for: Sequence[str] = ()
-    """Without these, a waiting service is due, and a ready one gets its clients."""
-    status: ServiceStatus | None = None
-    routes: Sequence[Finding] = ()
-    cause: ReleaseCause | None = None
-    active_until: int = 0
-    """The time (ns) of the last progress, or the end of a planned wait."""
-    watch_time: int = 0
-    """The monitor period (ns) of the service's new tasks; 0 if it has none."""
-    was_down: bool = False
-    """Whether the old tasks of a server have stopped before the new ones started."""
-    has_switched: bool | None = None
-    """Whether the new tasks have the clients; None unless old and new tasks run side by side for a switch."""
-    can_switch: bool = False
-    """Whether all new tasks of a switch are ready, and the old ones still have the clients."""
-    pools: Pools | None = None
-    """Which tasks the clients with open connections use after the switch; None if no node has reported any."""
 
 
 def end_of_timeout(release: Release) -> int:

@@ -11,7 +11,6 @@ from core.ids import IdSource
 from core.model import Release, ReleaseCause, ReleasedService, ReleaseMark, Service, ServiceSpec
 from core.model.traffic import RoutingStatus
 from core.settings.releases import Cause, Progress, Revert, Spared, State
-from manager.control.kinds import writes_of
 from manager.control.releases.backups import BackupFailed, advance_backups
 from manager.control.releases.one_shots import busy_one_shots, halt_one_shots, is_busy
 from manager.control.releases.planning import with_credentials
@@ -19,13 +18,15 @@ from manager.control.releases.pools import move_pools
 from manager.control.releases.progress import Judge, stalled
 from manager.control.releases.renames import hand_over, takes_over
 from manager.control.releases.restarts import force_update_of, refill
-from manager.control.releases.service_progress import READY, Verdict, is_past_timeout
+from manager.control.releases.service_progress import is_past_timeout
 from manager.control.releases.sparing import stays_broken, with_returned, with_spared
+from manager.control.releases.standing import READY, Verdict
 from manager.control.releases.stopping import start_stopped, stop_service
 from manager.control.releases.switches import follow_method, give_room, switch_due
 from manager.control.releases.update_plan.plan import method_of
 from manager.control.releases.watch import Watches, withdraw_names
 from manager.control.services import add_service, delete_service, restore_spec, store_spec
+from manager.control.stack_objects import remove_stack_object
 from manager.control.superseding import end_passed
 from manager.images.catalog import with_pinned_image
 from manager.orchestrator.start_conditions import has_completed
@@ -339,4 +340,4 @@ def _finish(tx: Transaction, release: Release) -> None:
     for item in release.objects if release.options.revert == Revert.ALWAYS else ():
         with suppress(PyswarmError):  # it is in use, or a user has removed it
             if item.is_new:
-                writes_of(KINDS[item.kind]).remove(tx, item.id)
+                remove_stack_object(tx, KINDS[item.kind], item.id)

@@ -6,7 +6,7 @@ from dataclasses import replace
 from core.model import Release, ReleasedService, Service
 from core.settings.releases import Method
 from manager.control.releases.outgoing import outgoing_tasks
-from manager.control.releases.service_progress import Verdict
+from manager.control.releases.standing import Verdict
 from manager.control.releases.update_plan.room import IN_BATCHES, reserves
 from manager.queries.clients import is_switching
 from manager.queries.nodes import may_return_soon

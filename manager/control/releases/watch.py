@@ -11,7 +11,8 @@ from core.settings.releases import Cause, Progress, Revert, State
 from manager.control.releases.excuses import Silences
 from manager.control.releases.exposure import Exposure, exposure_of, has_all_servers, judges_routes
 from manager.control.releases.outgoing import outgoing_tasks
-from manager.control.releases.service_progress import Verdict, end_of_timeout, is_past_timeout
+from manager.control.releases.service_progress import end_of_timeout, is_past_timeout
+from manager.control.releases.standing import Verdict
 from manager.queries.releases import changed_services, is_first, services_of
 from manager.queries.worse_paths import broken_paths, describe_paths
 from manager.routing.traffic import Traffic

@@ -8,6 +8,7 @@ from core.levels import LEVEL_0_3
 from core.limits import MAX_REPLICAS
 from core.model import Service, ServiceMode, ServiceSpec
 from core.settings.autoscale import FAMILY, LABEL, MEMORY_WARNING, Autoscale, Metric
+from core.settings.canary import MAX_CANARY_REPLICAS
 from core.settings.routes import route_fields
 from core.settings.service import settings_of
 from core.settings.sidecars import SIDECAR_OF
@@ -16,7 +17,6 @@ from manager.queries.bindings import bindings_of, can_bind, own_slots
 from manager.queries.tasks import replicas_of
 from manager.state.store import View
 from manager.state.store.level import TooNew, level_of
-from manager.trials import canary_checks
 from manager.workloads.autoscaler.decision import idle_loads
 
 
@@ -63,7 +63,7 @@ def _obstacle_to_maximum(spec: ServiceSpec, maximum: int) -> str:
         most = MAX_REPLICAS
     else:
         subject = "a service with a canary"
-        most = canary_checks.MAX_REPLICAS
+        most = MAX_CANARY_REPLICAS
     if maximum > most:
         return f"{subject} can have at most {most} replicas: lower the maximum"
     addresses = [network.address for network in spec.task.networks if network.address]

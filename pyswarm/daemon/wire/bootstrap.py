@@ -6,7 +6,7 @@ from core.errors import InvalidArgument
 from core.model import Availability, ClusterSpec
 from core.ports import DATA_PATH_PORT
 from manager.allocator.subnets import DEFAULT_POOLS
-from manager.control.api import Rotations
+from manager.control.cluster import Rotations
 from manager.control.validation import validate_address_pools
 from pyswarm.daemon.node_api import InitRequest
 from pyswarm.daemon.wire.cluster import SUBNET_SIZE, read_cluster_spec

@@ -6,8 +6,7 @@ from random import Random
 
 from core.clock import MILLISECOND
 from core.model.tunnels import ConversionStage
-from manager.control.api import Rotations
-from manager.control.cluster import update_cluster
+from manager.control.cluster import Rotations, update_cluster
 from manager.control.networks import remove_network
 from manager.queries.encryption import conversion_stage
 from manager.queries.ingress_network import create_ingress_network

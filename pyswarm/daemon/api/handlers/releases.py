@@ -11,7 +11,7 @@ from core.model import Release, ReleaseRequest, Service
 from core.settings.releases import Cause, Outcome, Progress, State
 from manager.control.for_teams import own_findings
 from manager.control.releases.progress import Judge
-from manager.control.releases.service_progress import Verdict
+from manager.control.releases.standing import Verdict
 from manager.control.releases.watch import running_watch_time
 from manager.diagnosis import Finding, in_order, of_task
 from manager.diagnosis.releases import sources_of_errors

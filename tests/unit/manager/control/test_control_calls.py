@@ -3,8 +3,9 @@
 import pytest
 
 from core.model import ClusterSpec, Config, Secret, SecretSpec
-from manager.control.api import LeaderApi, Rotations
+from manager.control.api import LeaderApi
 from manager.control.calls import LEADER_CALLS, LeaderCalls
+from manager.control.cluster import Rotations
 from manager.control.forwarding import LeaderCall
 from proto import control_pb2 as pb
 

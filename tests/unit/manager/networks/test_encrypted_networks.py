@@ -27,8 +27,7 @@ from core.model.tunnels import WIREGUARD, Tunnel
 from core.settings.network_options import is_encrypted
 from core.settings.routes import route_labels
 from manager.control import networks
-from manager.control.api import Rotations
-from manager.control.cluster import update_cluster
+from manager.control.cluster import Rotations, update_cluster
 from manager.diagnosis.encryption import plain_in_public
 from manager.diagnosis.nodes import on_nodes
 from manager.networks.conversion import advance

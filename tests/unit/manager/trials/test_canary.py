@@ -28,7 +28,7 @@ from core.model import (
 from core.model.requests import RequestOutcome
 from core.model.routes import Route
 from core.model.traffic import RouteCounts
-from core.settings.canary import PREFIX, Canary
+from core.settings.canary import MAX_CANARY_REPLICAS, PREFIX, Canary
 from core.settings.routes import route_labels, valid_routes
 from core.settings.volumes import SHARING
 from manager.orchestrator.update_details import failure_of
@@ -37,7 +37,7 @@ from manager.queries.ingress_network import create_ingress_network
 from manager.queries.update_order import ORDERED
 from manager.routing.traffic import ServiceTraffic
 from manager.trials.canary import tasks_for, too_many_aborts, too_many_errors
-from manager.trials.canary_checks import MAX_REPLICAS, check_canary, promote_service
+from manager.trials.canary_checks import check_canary, promote_service
 from tests.support.memory.small_cluster import SmallCluster, spec
 from tests.support.memory.stage import make_node
 
@@ -408,11 +408,11 @@ def test_no_canary_without_old_tasks_to_replace_that_serve_routes(old: ServiceSp
 
 def test_largest_promotion_fits_into_a_log_entry() -> None:
     shop = Shop(web("new", 1, steps="0"))
-    shop.update(web("new", MAX_REPLICAS, steps="0"))
+    shop.update(web("new", MAX_CANARY_REPLICAS, steps="0"))
     shop.cluster.wait(1)
     shop.cluster.report_all_running(shop.id)
     shop.promote()
-    assert shop.images() == ["new"] * MAX_REPLICAS
+    assert shop.images() == ["new"] * MAX_CANARY_REPLICAS
 
 
 def _with_volume(is_read_only: bool = False, **labels: str) -> ServiceSpec:
@@ -434,7 +434,7 @@ def _with_port(mode: PublishMode) -> ServiceSpec:
         (replace(web("new"), mode=ServiceMode.GLOBAL), "it is global"),
         (replace(web("new"), mode=ServiceMode.REPLICATED_JOB), "it is a job"),
         (replace(web("new"), labels={**web("new").labels, ORDERED: "true"}), "ordered service"),
-        (web("new", MAX_REPLICAS + 1), "more than 250 replicas"),
+        (web("new", MAX_CANARY_REPLICAS + 1), "more than 250 replicas"),
         (_with_port(PublishMode.HOST), "port in host mode"),
         (_with_port(PublishMode.INGRESS), "cannot change its published ports"),
         (_with_volume(), "both write to volume data"),

@@ -24,10 +24,10 @@ from core.model import (
     TaskState,
     TaskStatus,
 )
-from manager.control.services import create_service, update_service
 from manager.controllers import new_controllers
 from manager.state.controller_runner import ControllerRunner
 from manager.state.store import Store, Transaction, encode_entry
+from manager.transactions.services import create_service, update_service
 
 ROUNDS = 5
 _NOW = 1_800_000_000 * 10**9

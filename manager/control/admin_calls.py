@@ -5,8 +5,8 @@ from typing import NoReturn
 from core.errors import PermissionDenied
 from core.model import ClusterSpec, NodeSpec, RouterSpec, StoreObject, TokenChange
 from manager.control.api import NO_ROTATIONS
-from manager.control.cluster import Rotations
 from manager.state.store import Kind
+from manager.transactions.cluster import Rotations
 
 
 class AdminsOnly(PermissionDenied):

@@ -33,11 +33,11 @@ from core.model import (
 )
 from core.model.autoscale import AutoscaleStatus
 from core.model.traffic import NO_REPORTS, RoutingStatus
-from manager.control.cluster import Rotations
 from manager.diagnosis import Finding, ServiceStatus
 from manager.diagnosis.counts import TaskCounts
 from manager.state.store import Kind, View
 from manager.streams.watch import Changes, Selector
+from manager.transactions.cluster import Rotations
 
 K = TypeVar("K", bound=StoreObject)
 

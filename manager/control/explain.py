@@ -15,7 +15,6 @@ from core.model import (
     ServiceSpec,
     Task,
 )
-from manager.control import services
 from manager.controllers import new_controllers
 from manager.diagnosis import Code, Finding, Severity, of_service
 from manager.diagnosis.placement import blocking_task, is_on_down_node, is_waiting, summary
@@ -37,6 +36,7 @@ from manager.state.controller_runner import ControllerRunner
 from manager.state.store import Transaction, View
 from manager.storage.paths import advice
 from manager.storage.volumes import problems
+from manager.transactions import services
 
 
 @dataclass(frozen=True, slots=True)

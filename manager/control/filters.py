@@ -9,13 +9,13 @@ from core.ids import is_id
 from core.model import Config, Network, Node, Role, Secret, Service, ServiceMode, StoreObject, Task, TaskState, Volume
 from core.model.routes import Route
 from core.settings.labels import STACK
-from manager.control import networks
 from manager.control.api import Filters
 from manager.queries.bindings import users_of
 from manager.queries.finding import Code, Finding, Severity, SubjectKind
 from manager.queries.lookup import find_node, find_service
 from manager.queries.tasks import is_dirty, iteration_of
 from manager.state.store import STORED, View
+from manager.transactions import networks
 
 T = TypeVar("T")
 K = TypeVar("K", bound=StoreObject)

@@ -50,7 +50,6 @@ from core.settings.labels import STACK_RECORD
 from core.settings.teams import Access, owns, stack_of
 from manager.control.admin_calls import AdminCalls, AdminsOnly
 from manager.control.api import ControlApi, Filters, K, State
-from manager.control.cluster import read_cluster
 from manager.control.filters import services_named_by
 from manager.control.kinds import CONTROLLED, select
 from manager.diagnosis import Finding, ServiceStatus
@@ -64,6 +63,7 @@ from manager.streams.watch import Changes, Selector
 from manager.teams import policy
 from manager.teams.rights import Rights
 from manager.teams.visible import Views, Visible
+from manager.transactions.cluster import read_cluster
 
 T = TypeVar("T", bound=StoreObject)
 Owned = TypeVar("Owned", bound=Service | Secret | Config | Network | Volume | Image)

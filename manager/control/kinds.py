@@ -32,12 +32,9 @@ from core.model import (
     User,
     Volume,
 )
-from manager.control import filters, networks, objects, secrets_and_configs
+from manager.control import filters
 from manager.control.api import Filters
-from manager.control.cluster import without_keys
 from manager.control.filters import Selection
-from manager.control.validation import validate_network_spec, validate_secret_or_config_spec
-from manager.control.validation.checks import check_size
 from manager.notifications import notifiers
 from manager.routing.certificates import commands as certificates
 from manager.state.store import STORED, Transaction, View
@@ -53,6 +50,10 @@ from manager.storage import targets
 from manager.storage.paths import commands as paths
 from manager.storage.volumes import commands
 from manager.teams import gateway, policy, teams, users
+from manager.transactions import networks, objects, secrets_and_configs
+from manager.transactions.cluster import without_keys
+from manager.validation import validate_network_spec, validate_secret_or_config_spec
+from manager.validation.checks import check_size
 
 T = TypeVar("T", bound=StoreObject)
 

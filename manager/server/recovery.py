@@ -41,10 +41,7 @@ from identity.credentials import Credentials
 from identity.keys import new_key_and_csr
 from identity.model import NodeIdentity
 from manager.ca import first_manager, rotate_tokens, with_removed_node
-from manager.control.nodes import forget_node
 from manager.control.releases.restored import hold_back, one_shots_in
-from manager.control.secrets_and_configs import add_version
-from manager.control.superseding import set_expiry
 from manager.queries.nodes import hostname_of
 from manager.queries.releases import newest_release
 from manager.server.levels import raise_level
@@ -53,6 +50,9 @@ from manager.state.log_keys import with_log_key
 from manager.state.store import Change, Store, Transaction, View, encode_entry
 from manager.storage import targets
 from manager.storage.volumes.recovery import awaiting_restore
+from manager.transactions.nodes import forget_node
+from manager.transactions.secrets_and_configs import add_version
+from manager.transactions.superseding import set_expiry
 from manager.workloads.cron_runs import restored
 from raft import MAX_COMMAND, create_from_copy, force_new_cluster
 

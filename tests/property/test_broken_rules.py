@@ -13,7 +13,6 @@ from core.model import NodeState, ServiceSpec, TaskState, UpdateOrder, UpdateSta
 from core.settings.stops import StopReason
 from core.settings.volumes import Policy
 from manager.allocator.ports import PortTable
-from manager.control import secrets_and_configs, services
 from manager.control.releases import planning, progress, steps
 from manager.dispatcher.assignments import NodeSecretsAndConfigs
 from manager.dispatcher.reports import record_statuses
@@ -40,6 +39,7 @@ from manager.scheduler.node_info import NodeInfo
 from manager.state.store import Transaction, decode_entry, store, transaction
 from manager.stops import gate
 from manager.storage.volumes import homes, orders, placement, transfers
+from manager.transactions import secrets_and_configs, services
 from manager.trials import status as trial_status
 from manager.trials import switch
 from manager.workloads import jobs

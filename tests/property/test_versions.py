@@ -8,8 +8,8 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from core.errors import PyswarmError
 from core.model import ContainerSpec, FileTarget, Secret, SecretReference, SecretSpec, Service, TaskState
-from manager.control import secrets_and_configs
 from manager.orchestrator.update_status import is_under_way
+from manager.transactions import secrets_and_configs
 from tests.support.memory.small_cluster import SmallCluster, spec
 
 NAMES = st.sampled_from(["one", "two"])

@@ -82,7 +82,7 @@ ELSEWHERE = {
         "worker/executor/native": "hostname open_stdin hosts health_check",
         "worker": "dns",
         "core": "stop_grace_period configs",
-        "manager/control/validation": "isolation",
+        "manager/validation": "isolation",
         "worker/executor/native/confinement": "mounts privileges run_options",
     },
     RunOptions: {"worker/executor": "platform pull_policy post_start pre_stop"},

@@ -1,4 +1,4 @@
 """The parts of `Control`, one class for each subject.
 
-They wait for reads and start transactions. The rules that run inside a transaction are in the parent package.
+They wait for reads and start transactions. The rules that run inside a transaction are in `manager/transactions`.
 """

@@ -5,14 +5,14 @@ from core.model import (
     ClusterSpec,
     TokenChange,
 )
-from manager.control import cluster as clusters
 from manager.control.api import NO_ROTATIONS
-from manager.control.cluster import Rotations
 from manager.control.local.base import ControlBase
-from manager.control.validation import (
+from manager.teams import users
+from manager.transactions import cluster as clusters
+from manager.transactions.cluster import Rotations
+from manager.validation import (
     validate_cluster_spec,
 )
-from manager.teams import users
 
 
 class ClusterCalls(ControlBase):

@@ -12,7 +12,6 @@ from core.model import (
     ImageSpec,
 )
 from manager.control.local.base import ControlBase
-from manager.control.validation.checks import check_size
 from manager.images import catalog
 from manager.state.store import Transaction
 from manager.state.store.kinds import without_key
@@ -20,6 +19,7 @@ from manager.state.version_skew import check_kind
 from manager.teams import policy
 from manager.teams.image_eviction import make_room
 from manager.teams.quota import within_quota
+from manager.validation.checks import check_size
 
 
 class ImageCalls(ControlBase):

@@ -4,16 +4,16 @@ from core.model import (
     Node,
     NodeSpec,
 )
-from manager.control import nodes
 from manager.control.api import Filters
 from manager.control.local.base import in_steps
 from manager.control.local.objects import ObjectCalls
-from manager.control.validation import (
-    validate_node_spec,
-)
 from manager.networks.encryption_problems import with_encryption_problems
 from manager.networks.overlaps import with_overlaps
 from manager.queries.lookup import find_node
+from manager.transactions import nodes
+from manager.validation import (
+    validate_node_spec,
+)
 
 _NODES_PER_STEP = 1_000
 

@@ -14,7 +14,6 @@ from core.model.traffic import RoutingStatus
 from core.settings.labels import STACK
 from core.settings.teams import stack_of
 from manager.control.local.base import ControlBase
-from manager.control.validation.checks import check_size
 from manager.routing import router_commands
 from manager.routing.image import lacks_image
 from manager.routing.maintenance import end_maintenance, start_maintenance
@@ -24,6 +23,7 @@ from manager.state.store import Transaction
 from manager.state.store.level import TooNew
 from manager.state.version_skew import check_kind, too_new_error
 from manager.teams import policy
+from manager.validation.checks import check_size
 
 
 class RoutingCalls(ControlBase):

@@ -10,17 +10,17 @@ from core.model import (
     SecretOrConfigSpec,
 )
 from core.model.secrets_and_configs import kind_of
-from manager.control import environments, secrets_and_configs
 from manager.control.local.base import id_for
 from manager.control.local.objects import ObjectCalls
-from manager.control.references import versions_of
-from manager.control.validation import (
-    validate_data,
-    validate_labels,
-)
 from manager.routing.certificates.secret_checks import check_new_version
 from manager.state.store import Transaction, lookup
 from manager.storage.target_secrets import check_target_secret
+from manager.transactions import environments, secrets_and_configs
+from manager.transactions.references import versions_of
+from manager.validation import (
+    validate_data,
+    validate_labels,
+)
 
 
 class SecretAndConfigCalls(ObjectCalls):

@@ -11,23 +11,23 @@ from core.model import (
 )
 from core.model.autoscale import AutoscaleStatus
 from core.settings.routes import route_fields
-from manager.control import services
 from manager.control.api import Filters
 from manager.control.explain import dry_run
 from manager.control.local.base import id_for, in_steps
 from manager.control.local.objects import ObjectCalls
 from manager.control.local.routing import RoutingCalls
 from manager.control.names import name_for
-from manager.control.validation import (
-    validate_service_spec,
-)
 from manager.diagnosis.counts import TaskCounts
 from manager.images import catalog
 from manager.queries.lookup import find_service
 from manager.routing import router_commands
 from manager.state.store import View
 from manager.teams import policy
+from manager.transactions import services
 from manager.trials.canary_checks import promote_service
+from manager.validation import (
+    validate_service_spec,
+)
 
 _SERVICES_PER_STEP = 100
 

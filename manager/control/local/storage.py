@@ -9,13 +9,13 @@ from core.model import (
     VolumeCommand,
 )
 from manager.control.local.base import ControlBase
-from manager.control.validation.checks import check_size
 from manager.state.store import Transaction, View
 from manager.state.store.level import TooNew, level_of
 from manager.state.version_skew import check_kind, too_new_error
 from manager.storage import targets
 from manager.storage.volumes import commands
 from manager.teams import policy
+from manager.validation.checks import check_size
 
 
 class StorageCalls(ControlBase):

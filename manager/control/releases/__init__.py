@@ -10,7 +10,7 @@ large. The controller runs before the orchestrators.
 Of its progress, only the end of the watch is stored. `Service.release` says which release has set a service's spec,
 and the rest follows from the tasks, so a new leader continues. A user's update clears this mark and supersedes the
 release in the same transaction, unless it only scales or the judge still needs the release
-(`manager/control/superseding.py`). A one-shot service that is no job gets a forced update for each run, so that no
+(`manager/transactions/superseding.py`). A one-shot service that is no job gets a forced update for each run, so that no
 earlier task counts as its result. `Service.halted` ends its retries. The clean-ups of images and of old secret versions
 keep what `pins` names.
 

@@ -2,13 +2,13 @@
 
 from core.model import Release, ReleasedObject, Service
 from core.settings.releases import Action
-from manager.control.logins import has_new_login, store_login
 from manager.control.releases.one_shots import is_busy
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import HALTED, state_of
 from manager.queries.logins import login_of
 from manager.queries.releases import changed_services, services_of, unpacked
 from manager.state.store import Transaction, View
+from manager.transactions.logins import has_new_login, store_login
 
 
 def store_logins(tx: Transaction, release: Release) -> tuple[ReleasedObject, ...]:

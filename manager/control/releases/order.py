@@ -9,8 +9,8 @@ from core.errors import InvalidArgument
 from core.model import ReleasedService, ServiceSpec
 from core.settings.releases import Action
 from core.settings.service import settings_of
-from manager.control.services import port_holders
 from manager.state.store import View
+from manager.transactions.services import port_holders
 
 
 def in_order(

@@ -14,7 +14,6 @@ from core.model.secrets_and_configs import R, key_of, name_of, noun_of, referenc
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, FOR_DATA, Action, Revert, Spared, State
 from core.settings.service import settings_of, with_kept_replicas
-from manager.control.networks import with_network_ids
 from manager.control.releases.backups import planned_backups
 from manager.control.releases.one_shots import ran_to_completion
 from manager.control.releases.order import in_order
@@ -22,7 +21,6 @@ from manager.control.releases.removals import with_removal_times
 from manager.control.releases.restarts import left_off, restarted_specs
 from manager.control.releases.update_plan.defaults import with_default_orders
 from manager.control.releases.update_plan.plan import with_plans
-from manager.control.validation import validate_service_spec
 from manager.images.catalog import with_pinned_image
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import HALTED, has_unfinished_revert, state_of
@@ -48,6 +46,8 @@ from manager.routing.route_checks import with_route_ports
 from manager.scheduler.memory import MemoryUse
 from manager.state.store import View
 from manager.state.store.level import level_of
+from manager.transactions.networks import with_network_ids
+from manager.validation import validate_service_spec
 
 _UNCHANGED = (Action.KEEP, Action.SKIP)
 _WITHOUT_RUN = {Action.CREATE: Action.SKIP, Action.UPDATE: Action.SKIP, Action.RUN: Action.KEEP}

@@ -16,7 +16,6 @@ from manager.control.releases.service_progress import ServiceJudge
 from manager.control.releases.standing import READY, Verdict
 from manager.control.releases.update_plan.changes import GroupChange
 from manager.control.releases.update_plan.plan import why_unplaceable
-from manager.control.services import port_holders
 from manager.diagnosis import Code, RouteCheck, Severity
 from manager.orchestrator.restart import is_stopping
 from manager.orchestrator.rollout import DEFAULT_MONITOR
@@ -41,6 +40,7 @@ from manager.queries.stopped import awaits_first_start
 from manager.queries.tasks import is_dirty, is_wanted
 from manager.queries.waits import may_still_run
 from manager.state.store import View
+from manager.transactions.services import port_holders
 
 _OF_REVERT = {Progress.DONE: Progress.REVERTED, Progress.FAILED: Progress.FAILED}
 _THE_WATCH = "the end of the watch"

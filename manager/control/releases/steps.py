@@ -25,9 +25,6 @@ from manager.control.releases.stopping import start_stopped, stop_service
 from manager.control.releases.switches import follow_method, give_room, switch_due
 from manager.control.releases.update_plan.plan import method_of
 from manager.control.releases.watch import Watches, withdraw_names
-from manager.control.services import add_service, delete_service, restore_spec, store_spec
-from manager.control.stack_objects import remove_stack_object
-from manager.control.superseding import end_passed
 from manager.images.catalog import with_pinned_image
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import HALTED, author_of_revert, state_of
@@ -45,6 +42,9 @@ from manager.queries.releases import (
 from manager.queries.tasks import replaces_tasks
 from manager.queries.teams import team_of
 from manager.state.store import KINDS, PENDING, Transaction, View
+from manager.transactions.services import add_service, delete_service, restore_spec, store_spec
+from manager.transactions.stack_objects import remove_stack_object
+from manager.transactions.superseding import end_passed
 
 PROGRESS_LIMIT = 600 * SECOND
 _ENDS = (Progress.DONE, Progress.REVERTED, Progress.UNTOUCHED)
@@ -214,7 +214,7 @@ def finish_early(tx: Transaction, release: Release, ids: IdSource, now: int) -> 
 def send(
     tx: Transaction, release: Release, member: ReleasedService, service: Service | None, ids: IdSource, now: int
 ) -> None:
-    """Give a service its spec, or remove it. Raise the errors of manager.control.services."""
+    """Give a service its spec, or remove it. Raise the errors of manager.transactions.services."""
     is_revert = release.state == State.REVERTING
     spec = target_of(release, member, service)
     if spec is None:

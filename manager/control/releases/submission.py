@@ -27,9 +27,6 @@ from core.settings.labels import STACK, STACK_RECORD
 from core.settings.releases import Action, Cause, Outcome, Revert, State
 from core.settings.stacks import has_prefix
 from core.units import format_size
-from manager.control import secrets_and_configs
-from manager.control.networks import create_network
-from manager.control.references import version_with
 from manager.control.releases.backups import BackupFailed, advance_backups
 from manager.control.releases.expiry import next_expiry
 from manager.control.releases.logins import only_repeats, store_logins
@@ -38,8 +35,6 @@ from manager.control.releases.planning import about_service, plan_release
 from manager.control.releases.renames import check_handovers
 from manager.control.releases.steps import finish_early, send
 from manager.control.releases.update_plan.outages import with_announcements
-from manager.control.superseding import note_unchanged, set_expiry, supersede
-from manager.control.validation import validate_network_spec, validate_secret_or_config_spec
 from manager.images.catalog import find_image
 from manager.queries.releases import (
     active_release,
@@ -59,6 +54,11 @@ from manager.state.store import Transaction
 from manager.storage.target_secrets import check_target_secret
 from manager.teams import policy
 from manager.teams.quota import within_quota
+from manager.transactions import secrets_and_configs
+from manager.transactions.networks import create_network
+from manager.transactions.references import version_with
+from manager.transactions.superseding import note_unchanged, set_expiry, supersede
+from manager.validation import validate_network_spec, validate_secret_or_config_spec
 
 MAX_SIZE = 900 << 10
 """The maximum size of a stored release in bytes. An entry of the Raft log can have 1 MiB."""

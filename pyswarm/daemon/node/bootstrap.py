@@ -13,8 +13,8 @@ from core.settings.volumes import Policy
 from identity.credentials import Credentials
 from identity.keys import new_key_and_csr
 from manager.ca import first_manager, new_cluster
-from manager.control.validation import validate_cluster_spec
 from manager.server.config import Bootstrap
+from manager.validation import validate_cluster_spec
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.node.addresses import node_addresses
 from pyswarm.daemon.node.beside_swarm import with_data_path_port, with_listen_port

@@ -6,8 +6,8 @@ from core.errors import InvalidArgument
 from core.model import Availability, ClusterSpec
 from core.ports import DATA_PATH_PORT
 from manager.allocator.subnets import DEFAULT_POOLS
-from manager.control.cluster import Rotations
-from manager.control.validation import validate_address_pools
+from manager.transactions.cluster import Rotations
+from manager.validation import validate_address_pools
 from pyswarm.daemon.node_api import InitRequest
 from pyswarm.daemon.wire.cluster import SUBNET_SIZE, read_cluster_spec
 from pyswarm.daemon.wire.fields import Fields

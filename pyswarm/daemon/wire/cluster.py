@@ -8,7 +8,7 @@ from core.model import Cluster, ClusterSpec
 from core.model.tunnels import Conversion
 from core.ports import DATA_PATH_PORT
 from core.settings.volumes import parse_policy
-from manager.control.cluster import Rotations
+from manager.transactions.cluster import Rotations
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_none, omit_zero
 from pyswarm.daemon.wire.fields import UINT64_MAX, Fields

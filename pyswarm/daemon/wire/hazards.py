@@ -22,10 +22,10 @@ from core.model import (
     VolumeCommand,
 )
 from core.model.secrets_and_configs import key_of
-from manager.control.references import users_of, versions_of
-from manager.control.validation import validate_service_spec
 from manager.hazards.proposal import Deployment, Hazard, Proposal
 from manager.state.store import View, lookup
+from manager.transactions.references import users_of, versions_of
+from manager.validation import validate_service_spec
 from pyswarm.common import api
 from pyswarm.common.api.hazards import ProposedChanges
 from pyswarm.daemon.wire.fields import Fields

@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from manager.control import services
+from manager.transactions import services
 from manager.workloads.autoscaler import decision
 from tests.sim.manager.test_cluster_sim import seeds
 from tests.support.cluster_sim.autoscale_run import AutoscaleSimulation

@@ -9,8 +9,8 @@ import pytest
 from core.clock import SECOND
 from core.model import NodeState
 from manager.control.api import NO_ROTATIONS
-from manager.control.cluster import update_cluster
 from manager.state.store import Transaction
+from manager.transactions.cluster import update_cluster
 from tests.sim.manager.test_many_nodes import Disturbances, settle
 from tests.support.fakes.programs import ProgramLoop
 from tests.support.memory.large_cluster import ADDRESSES, Costs, LargeCluster, LoopClock

@@ -9,10 +9,10 @@ from core.model import ClusterTime
 from core.settings.retention import Retention
 from identity import root
 from identity.credentials import Credentials
-from manager.control import services
 from manager.queries import nodes
 from manager.server.timekeeping import Timekeeper
 from manager.state.store import store
+from manager.transactions import services
 from manager.workloads import cron_runs
 from tests.support.cluster_sim.mixed.specs import DAY, MINUTE
 from tests.support.cluster_sim.mixed.uneven import faults, networks, run

@@ -6,12 +6,12 @@ from random import Random
 
 from core.clock import MILLISECOND
 from core.model.tunnels import ConversionStage
-from manager.control.cluster import Rotations, update_cluster
-from manager.control.networks import remove_network
 from manager.queries.encryption import conversion_stage
 from manager.queries.ingress_network import create_ingress_network
 from manager.queries.nodes import is_lost
 from manager.state.store import Transaction
+from manager.transactions.cluster import Rotations, update_cluster
+from manager.transactions.networks import remove_network
 from tests.support.cluster_sim.run import Simulation
 
 ENCRYPTED_SHARE = 0.7

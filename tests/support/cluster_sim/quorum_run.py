@@ -14,8 +14,8 @@ from core.errors import FailedPrecondition
 from core.model import NodeState, Task, TaskState, UpdateConfig, Volume
 from core.settings.quorum import LABEL
 from core.settings.volumes import BACKUP_MODE, BackupMode
-from manager.control.nodes import update_node
 from manager.state.store import Commit
+from manager.transactions.nodes import update_node
 from tests.support.cluster_sim import images
 from tests.support.cluster_sim.failures import Failures, end_failures
 from tests.support.cluster_sim.log_rules import is_live

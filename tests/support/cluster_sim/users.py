@@ -42,9 +42,9 @@ from core.model import (
     UpdateConfig,
     UpdateOrder,
 )
-from manager.control import networks, secrets_and_configs
-from manager.control.validation import validate_service_spec
-from manager.control.validation.network import validate_network_spec
+from manager.transactions import networks, secrets_and_configs
+from manager.validation import validate_service_spec
+from manager.validation.network import validate_network_spec
 from tests.support.cluster_sim import images
 from tests.support.memory.small_cluster import SmallCluster, spec
 

@@ -27,11 +27,11 @@ from core.model import (
 from core.model.volumes import STANDBY
 from core.settings.volumes import BACKUP, BACKUP_MODE, MOVE_ON_DRAIN, PLACEMENT, SHARING, BackupMode, Policy, Sharing
 from core.settings.volumes import STANDBY as STANDBY_LABEL
-from manager.control import secrets_and_configs
-from manager.control.validation import validate_service_spec
 from manager.queries.update_order import ORDERED
 from manager.state.store import Transaction
 from manager.storage.volumes import commands
+from manager.transactions import secrets_and_configs
+from manager.validation import validate_service_spec
 from tests.support.cluster_sim import images
 from tests.support.cluster_sim.log_rules import is_live
 from tests.support.cluster_sim.users import Users

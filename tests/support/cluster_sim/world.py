@@ -13,11 +13,11 @@ from core.clock import MILLISECOND, SECOND
 from core.model import BackupSnapshot, GenericResource, Node, NodeDescription, NodeState, Resources, Task, TaskState
 from core.model.tunnels import WIREGUARD
 from core.settings.volumes import BACKUP_CHECKS, HOMES, PARTNERS, RESTIC, RSYNC
-from manager.control.nodes import forget_node
 from manager.dispatcher.nodes import Machine, register, set_state
 from manager.queries.ingress_network import create_ingress_network
 from manager.state.store import Commit, EventKind
 from manager.storage.feed import concerned_nodes
+from manager.transactions.nodes import forget_node
 from tests.support.cluster_sim import networks
 from tests.support.cluster_sim.agent import SimAgent
 from tests.support.cluster_sim.network_rules import NetworkRules

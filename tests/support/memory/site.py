@@ -16,10 +16,10 @@ from core.model import (
 from core.model.routes import Route
 from core.settings import ready, updates
 from core.settings.routes import route_labels
-from manager.control.networks import create_network
 from manager.networks.ingress_state import IngressTable
 from manager.networks.network_state import NetworkTable
 from manager.routing.router_state import RouterTable
+from manager.transactions.networks import create_network
 from manager.verdict.request_log import RequestLog, from_sums
 from tests.support.memory.releases import server
 from tests.support.memory.router_cluster import RouterCluster

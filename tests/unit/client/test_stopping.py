@@ -2,7 +2,7 @@ import pytest
 
 from core.errors import FailedPrecondition
 from core.settings.labels import STOPPED
-from manager.control.validation import validate_service_spec
+from manager.validation import validate_service_spec
 from pyswarm.client.stopping import is_stopped, origin_of, resumed, stopped
 from pyswarm.daemon.wire.service import read_service_spec, show_service_spec
 from tests.support.data.migration_states import service

@@ -22,7 +22,7 @@ from core.settings.routes import (
     valid_routes,
     without_routes,
 )
-from manager.control.validation.task import validate_task_spec
+from manager.validation.task import validate_task_spec
 from pyswarm.client.inputs.routes import parse_route_flag, parse_route_key
 
 BASICS = {"host": "a.test", "port": "80"}

@@ -21,9 +21,9 @@ from core.model import (
     UpdateOrder,
 )
 from core.settings import ready
-from manager.control.networks import create_network
-from manager.control.validation import validate_service_spec
 from manager.diagnosis import Code, Severity, of_service, of_task
+from manager.transactions.networks import create_network
+from manager.validation import validate_service_spec
 from tests.support.memory.router_cluster import RouterCluster
 from tests.support.memory.small_cluster import SmallCluster, spec
 

@@ -2,8 +2,8 @@
 
 from aiohttp import web
 
-from manager.control.environments import variables_of
 from manager.queries.variables import undeployed_variables
+from manager.transactions.environments import variables_of
 from pyswarm.common import api
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.http.audit import note

@@ -8,10 +8,10 @@ from aiohttp import web
 from core.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unavailable
 from core.model import AttachedContainer, Network
 from manager.control.filters import filter_networks
-from manager.control.networks import check_new_network, uses
-from manager.control.validation import validate_network_spec
 from manager.networks.attachments import not_attachable
 from manager.queries.lookup import find_network_in
+from manager.transactions.networks import check_new_network, uses
+from manager.validation import validate_network_spec
 from pyswarm.common import api
 from pyswarm.common.http import json_response, parse_json, read_body
 from pyswarm.common.node_networks import NODE_NETWORKS

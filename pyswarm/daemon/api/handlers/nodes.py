@@ -7,7 +7,7 @@ from aiohttp import web
 from core.errors import InvalidArgument
 from core.ids import is_id
 from core.model import Node
-from manager.control.cluster import read_cluster, without_keys
+from manager.transactions.cluster import read_cluster, without_keys
 from proto.streams_pb2 import StreamRequest, SwarmContainersRequest, SwarmLeave
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.http.errors import rpc

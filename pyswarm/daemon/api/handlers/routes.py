@@ -11,13 +11,13 @@ from core.settings.labels import STACK
 from core.settings.routes import tls_of
 from core.settings.service import settings_of
 from manager.control.filters import route_filter
-from manager.control.validation import validate_service_spec
 from manager.diagnosis import Finding
 from manager.diagnosis.route_check import RouteCheck, answers, url_of
 from manager.routing.certificates.choice import certificate_for
 from manager.routing.servers import server_of
 from manager.routing.settings import router_of
 from manager.state.store import View
+from manager.validation import validate_service_spec
 from pyswarm.common import api
 from pyswarm.common.http import read_body
 from pyswarm.common.json_objects import omit_zero

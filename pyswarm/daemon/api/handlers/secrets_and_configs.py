@@ -6,8 +6,8 @@ from aiohttp import web
 
 from core.ids import is_id
 from core.model import Config, Secret, SecretOrConfigKind, SecretOrConfigSpec
-from manager.control.references import version_with
 from manager.state.store import lookup
+from manager.transactions.references import version_with
 from pyswarm.common import api
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.api.author import author

@@ -11,10 +11,7 @@ from core.levels import COMPLETE_SPEC_HEADER, WITH_STACK_HEADER
 from core.model import MountType, Service, ServiceSpec
 from core.settings.socket_mounts import service_notes
 from manager.control import TaskCounts
-from manager.control.engine_checks import engine_warnings
-from manager.control.services import check_features
 from manager.control.spec_warnings import address_warnings, bypass_warnings, protocol_warnings, unlikely_values
-from manager.control.validation import validate_service_spec
 from manager.diagnosis.placement import of_platforms
 from manager.networks import ambiguous_names
 from manager.networks.fixed_addresses import check_fixed_addresses
@@ -22,6 +19,9 @@ from manager.queries.stopped import start_command
 from manager.scheduler.unknown_keys import warnings_on
 from manager.storage.volumes import problems
 from manager.teams import policy
+from manager.transactions.engine_checks import engine_warnings
+from manager.transactions.services import check_features
+from manager.validation import validate_service_spec
 from manager.workloads.autoscaler.checks import autoscale_warnings
 from pyswarm.common import api
 from pyswarm.common.http import as_json, json_response, read_body

@@ -7,7 +7,6 @@ from aiohttp import web
 from core.errors import NotFound
 from core.model import LocalState, Node, Volume, VolumeAction, VolumeCommand, VolumeSpec
 from manager.control.filters import filter_volumes
-from manager.control.validation import validate_service_spec
 from manager.hazards.nodes import of_drain
 from manager.hazards.proposal import Proposal
 from manager.hazards.services import hidden_data
@@ -19,6 +18,7 @@ from manager.state.store import View, lookup
 from manager.state.store.level import level_for, level_of
 from manager.storage.volumes import problems
 from manager.storage.volumes.findings import of_tasks
+from manager.validation import validate_service_spec
 from pyswarm.common import api
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.http.audit import note

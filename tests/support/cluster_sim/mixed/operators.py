@@ -6,8 +6,8 @@ from dataclasses import replace
 from core.errors import FailedPrecondition
 from core.model import Availability, Node, NodeSpec, Role, ServiceMode, UpdateOrder, Volume, VolumeAction, VolumeCommand
 from core.settings.volumes import MOVE_ON_DRAIN
-from manager.control.nodes import update_node
 from manager.storage.volumes import commands
+from manager.transactions.nodes import update_node
 from tests.support.cluster_sim.mixed.announcements import Announcements
 from tests.support.cluster_sim.mixed.specs import MIGRATION, SIDECAR, stops_first
 from tests.support.cluster_sim.mixed.world import MixedWorld

@@ -6,10 +6,10 @@ from random import Random
 from core.levels import LEVEL
 from core.model import BackupTarget, BackupTargetSpec, NodeSpec, Release, Resources, SecretSpec, Service, Volume
 from core.settings.releases import ACTIVE, DEFAULT_HISTORY, SAFE
-from manager.control import secrets_and_configs
 from manager.routing.router_commands import update_router
 from manager.routing.settings import router_of
 from manager.state.store import Transaction
+from manager.transactions import secrets_and_configs
 from tests.support.cluster_sim.mixed.agent import MixedAgent
 from tests.support.cluster_sim.mixed.containers import Containers
 from tests.support.cluster_sim.mixed.project import BACKUP_TARGET

@@ -7,7 +7,7 @@ import pytest
 
 from core.errors import InvalidArgument
 from core.model import Task
-from manager.control.validation import validate_service_spec
+from manager.validation import validate_service_spec
 from pyswarm.client.compose.implied_mounts import with_implied_mounts
 from pyswarm.client.compose.load import Stack, load
 from pyswarm.client.compose.services import service_body

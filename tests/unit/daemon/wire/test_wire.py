@@ -25,7 +25,7 @@ from core.model import (
     UpdateStatus,
 )
 from manager.control import TaskCounts
-from manager.control.cluster import Rotations
+from manager.transactions.cluster import Rotations
 from pyswarm.daemon.wire.bootstrap import read_init
 from pyswarm.daemon.wire.cluster import read_update, show_cluster_spec
 from pyswarm.daemon.wire.joining import read_join

@@ -9,9 +9,9 @@ from core.model import EndpointSpec, Network, NetworkSpec, PortConfig, Service, 
 from core.model.routes import Route
 from core.settings.routes import route_labels
 from manager.allocator.allocator import NO_INGRESS
-from manager.control.networks import remove_network
 from manager.queries.ingress_network import route_address
 from manager.scheduler.verdicts import objections_on
+from manager.transactions.networks import remove_network
 from tests.support.memory.router_world import SHOP, routing_node
 from tests.support.memory.small_cluster import SmallCluster, spec
 

@@ -5,8 +5,8 @@ import pytest
 from core.model import ClusterSpec, Config, Secret, SecretSpec
 from manager.control.api import LeaderApi
 from manager.control.calls import LEADER_CALLS, LeaderCalls
-from manager.control.cluster import Rotations
 from manager.control.forwarding import LeaderCall
+from manager.transactions.cluster import Rotations
 from proto import control_pb2 as pb
 
 ROTATIONS = Rotations(manager_token=True, root_cert=b"c", root_key=b"k")

@@ -27,7 +27,7 @@ from core.model import (
     UpdateState,
 )
 from manager.control import TaskCounts
-from manager.control.cluster import Rotations
+from manager.transactions.cluster import Rotations
 from proto.control_pb2 import LogsRequest
 from proto.control_pb2_grpc import ControlStub
 from raft import Leadership

@@ -38,7 +38,7 @@ from core.model import (
     UpdateConfig,
     VolumeOptions,
 )
-from manager.control.validation import validate_cluster_spec, validate_node_spec, validate_service_spec
+from manager.validation import validate_cluster_spec, validate_node_spec, validate_service_spec
 from tests.support.memory.control_world import host, ingress, make_spec
 
 DAY = 86_400 * SECOND

@@ -7,9 +7,9 @@ import pytest
 
 from core.errors import InvalidArgument
 from core.model import Protocol, PublishMode, ServiceSpec
-from manager.control import services
 from manager.routing.route_checks import check_stack_routes
 from manager.routing.settings import router_service
+from manager.transactions import services
 from tests.support.memory.router_cluster import RouterCluster, publishing, routed
 from tests.support.memory.small_cluster import spec
 

@@ -20,8 +20,8 @@ from core.model import (
 )
 from core.settings.labels import STACK
 from core.settings.sidecars import FAMILY, SHARES, SIDECAR_OF, Sidecar
-from manager.control import services
 from manager.state.store.level import TooNew
+from manager.transactions import services
 from tests.support.memory.groups import GroupCluster, sidecar
 from tests.support.memory.small_cluster import spec
 

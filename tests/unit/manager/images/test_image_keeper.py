@@ -27,7 +27,6 @@ from core.model import (
     TaskState,
 )
 from core.settings.labels import STACK, STACK_RECORD
-from manager.control.nodes import remove_node
 from manager.diagnosis import Code, Severity, of_service
 from manager.images import catalog
 from manager.images.findings import problem_of
@@ -36,6 +35,7 @@ from manager.images.keeper import CLEAN_UP_DELAY
 from manager.images.orders import order_for, record_status
 from manager.images.usage import users_by_image
 from manager.routing.settings import change_router
+from manager.transactions.nodes import remove_node
 from pyswarm.daemon.metrics.images import image_metrics
 from tests.support.memory.small_cluster import SmallCluster, spec
 from tests.support.memory.stage import make_node

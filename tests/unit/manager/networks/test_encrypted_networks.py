@@ -26,8 +26,6 @@ from core.model import (
 from core.model.tunnels import WIREGUARD, Tunnel
 from core.settings.network_options import is_encrypted
 from core.settings.routes import route_labels
-from manager.control import networks
-from manager.control.cluster import Rotations, update_cluster
 from manager.diagnosis.encryption import plain_in_public
 from manager.diagnosis.nodes import on_nodes
 from manager.networks.conversion import advance
@@ -35,6 +33,8 @@ from manager.networks.encryption_problems import with_encryption_problems
 from manager.queries.ingress_network import create_ingress_network
 from manager.queries.tasks import LOST_ENCRYPTION
 from manager.scheduler.verdicts import verdicts
+from manager.transactions import networks
+from manager.transactions.cluster import Rotations, update_cluster
 from pyswarm.daemon.metrics.cluster import LeaderCollector
 from tests.support.memory.router_world import SHOP
 from tests.support.memory.small_cluster import SmallCluster, spec

@@ -21,7 +21,7 @@ from core.model import (
     UpdateState,
 )
 from manager.control.explain import Scratch, dry_run, explain_service, explain_task
-from manager.control.validation import validate_service_spec
+from manager.validation import validate_service_spec
 from tests.support.memory.small_cluster import SmallCluster, spec
 from tests.support.memory.updating import new_tasks, status
 

@@ -21,7 +21,7 @@ from core.model import (
     UpdateConfig,
     UpdateOrder,
 )
-from manager.control import services
+from manager.transactions import services
 from tests.support.memory.small_cluster import SmallCluster, spec
 from tests.support.memory.stage import make_node
 

@@ -24,8 +24,8 @@ from core.model import (
     UpdateConfig,
     UpdateState,
 )
-from manager.control import secrets_and_configs
 from manager.orchestrator import VersionReaper
+from manager.transactions import secrets_and_configs
 from tests.support.instructions import count_instructions
 from tests.support.memory.small_cluster import SmallCluster, spec
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from core.model import ContainerSpec, ServiceMode, UpdateState
-from manager.control import services
+from manager.transactions import services
 from tests.support.memory.small_cluster import SmallCluster, spec
 
 SIZES = pytest.mark.parametrize(("number", "size"), [(30, 40_000), (6, 250_000)])

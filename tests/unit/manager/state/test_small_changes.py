@@ -11,7 +11,7 @@ from benchmarks.changes import CHANGES, Leader
 from benchmarks.store import filled
 from core.model import Service
 from manager.control.filters import filter_nodes, filter_services, filter_tasks
-from manager.control.services import update_service
+from manager.transactions.services import update_service
 from tests.support.instructions import count_instructions
 
 

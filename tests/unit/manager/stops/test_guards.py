@@ -22,9 +22,9 @@ from core.settings.labels import STACK
 from core.settings.releases import State
 from core.settings.sidecars import SIDECAR_OF
 from core.settings.stops import StopReason
-from manager.control.networks import create_network
 from manager.stops.gate import why_must_stay
 from manager.stops.guards import Awaited
+from manager.transactions.networks import create_network
 from tests.support.memory.releases import migration, request_for, server, submit
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 from tests.unit.manager.test_intersections import ONE_AT_A_TIME, reserving, seconds_while, three_nodes, web, with_task

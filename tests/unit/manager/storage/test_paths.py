@@ -27,8 +27,6 @@ from core.model import (
 from core.settings.paths import MAX_PATHS, PATHS, PREFIX, SHARED
 from core.timing import NODE_GRACE_PERIOD
 from manager.control.explain import Scratch, explain_service
-from manager.control.nodes import remove_node
-from manager.control.validation import validate_service_spec
 from manager.dispatcher.nodes import Machine, register
 from manager.queries.paths import orders_of
 from manager.server.recovery import with_first_node
@@ -36,6 +34,8 @@ from manager.state.backup import read_copy, write_copy
 from manager.state.store import Commit
 from manager.storage.feed import concerned_nodes
 from manager.storage.paths import advice, commands
+from manager.transactions.nodes import remove_node
+from manager.validation import validate_service_spec
 from pyswarm.daemon.metrics.volumes import path_metric
 from tests.support.data.path_specs import PROJECT, mounting
 from tests.support.memory.small_cluster import SmallCluster

@@ -22,15 +22,15 @@ from core.model import (
     VolumeAction,
 )
 from core.settings.volumes import PLACEMENT, options_digest
-from manager.control import nodes
 from manager.control.explain import Scratch, explain_service
-from manager.control.validation import validate_service_spec
 from manager.diagnosis.counts import count_tasks
 from manager.hazards.judge import hazards_of
 from manager.hazards.nodes import of_drain
 from manager.hazards.proposal import Proposal
 from manager.scheduler.scheduler import MAX_TASKS
 from manager.storage.volumes import problems
+from manager.transactions import nodes
+from manager.validation import validate_service_spec
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 
 START_FIRST = UpdateConfig(order=UpdateOrder.START_FIRST)

@@ -23,13 +23,13 @@ from core.model import (
 )
 from core.settings.releases import Cause, State
 from core.settings.volumes import GROUP, HOMES
-from manager.control.networks import create_network
 from manager.dispatcher.assignments import NodeAssignments
 from manager.networks import ambiguous_names
 from manager.networks.network_entries import entries_of, peers_of
 from manager.networks.network_state import NetworkTable
 from manager.queries.teams import shared_networks
 from manager.storage.volumes.transfers import why_unsuitable
+from manager.transactions.networks import create_network
 from tests.support.memory.releases import server
 from tests.support.memory.shop import Shop
 from tests.support.memory.small_cluster import SmallCluster

@@ -22,11 +22,11 @@ from core.model import (
 )
 from core.settings.cron import CRON, MAX_COUNTED
 from core.settings.sidecars import SIDECAR_OF
-from manager.control.validation import validate_service_spec
 from manager.queries.finding import Severity
 from manager.queries.tasks import is_live
 from manager.server.recovery import with_first_node
 from manager.state.store.level import TooNew
+from manager.validation import validate_service_spec
 from manager.workloads.cron_findings import of_cron_job
 from tests.support.memory.small_cluster import SmallCluster, spec
 from tests.support.memory.stage import make_node

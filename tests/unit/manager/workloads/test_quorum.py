@@ -32,7 +32,6 @@ from core.settings.labels import STACK
 from core.settings.quorum import LABEL
 from core.settings.releases import State
 from core.settings.volumes import BACKUP
-from manager.control.nodes import update_node
 from manager.control.releases.stopping import start_services, stop_services
 from manager.diagnosis import Code, Phase, Severity, of_service, status_of
 from manager.diagnosis.risks import risks_of
@@ -42,6 +41,7 @@ from manager.notifications.causes import problems_in
 from manager.queries.conditions import serves
 from manager.state.store.level import TooNew
 from manager.storage.volumes import commands
+from manager.transactions.nodes import update_node
 from pyswarm.daemon.metrics.cluster import LeaderCollector
 from tests.support.memory.releases import release_of, request_for, server, submit
 from tests.support.memory.small_cluster import spec

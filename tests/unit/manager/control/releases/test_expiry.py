@@ -22,11 +22,11 @@ from core.model import (
     VolumeOptions,
 )
 from core.settings.labels import STACK
-from manager.control import environments, services
-from manager.control.superseding import set_expiry
 from manager.diagnosis.releases import of_expiries
 from manager.queries.releases import expiry_of
 from manager.server.recovery import with_first_node
+from manager.transactions import environments, services
+from manager.transactions.superseding import set_expiry
 from tests.support.memory.releases import release_of, request_for, submit
 from tests.support.memory.stage import make_node
 from tests.support.memory.volume_cluster import VolumeCluster, using

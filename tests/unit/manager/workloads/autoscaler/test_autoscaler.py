@@ -27,7 +27,6 @@ from core.settings import canary
 from core.settings.autoscale import Hold
 from core.settings.labels import STACK
 from core.settings.routes import route_labels
-from manager.control import services
 from manager.control.releases.stopping import start_services, stop_services
 from manager.diagnosis import Finding, Severity
 from manager.queries.ingress_network import create_ingress_network
@@ -35,6 +34,7 @@ from manager.routing.router_commands import update_router
 from manager.routing.settings import router_of, router_service
 from manager.routing.traffic import ServiceTraffic
 from manager.state.store import Commit
+from manager.transactions import services
 from manager.workloads.autoscaler.findings import of_autoscaler
 from manager.workloads.autoscaler.readings import TaskLoad
 from tests.support.memory.small_cluster import SmallCluster, spec

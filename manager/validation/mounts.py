@@ -7,7 +7,7 @@ from core.docker.images import CLUSTER_REGISTRY, is_cluster_image, is_digest, sp
 from core.errors import InvalidArgument
 from core.model import Mount, MountType
 from core.settings.volumes import NAME, check_labels, is_name
-from manager.control.validation.checks import check_count
+from manager.validation.checks import check_count
 
 _PROPAGATIONS = ("", "private", "rprivate", "shared", "rshared", "slave", "rslave")
 _CONSISTENCIES = ("", "default", "consistent", "cached", "delegated")

@@ -23,10 +23,6 @@ from core.model import (
 from core.model.secrets_and_configs import R, key_of, kind_of, noun_of, referring_to, with_data, with_labels
 from core.settings.route_responses import parse_page
 from core.words import pluralize
-from manager.control import objects
-from manager.control.references import refers, users_of, versions_of
-from manager.control.services import with_spec
-from manager.control.superseding import note_change
 from manager.orchestrator.update_status import is_under_way
 from manager.queries.teams import shown_beside
 from manager.routing.certificates.secret_checks import uses_of
@@ -35,6 +31,10 @@ from manager.routing.passwords import protected_by
 from manager.state.store import Transaction, View, lookup
 from manager.teams import policy
 from manager.teams.quota import within_quota
+from manager.transactions import objects
+from manager.transactions.references import refers, users_of, versions_of
+from manager.transactions.services import with_spec
+from manager.transactions.superseding import note_change
 from manager.trials.status import store_update
 
 _MAX_CHANGE = 512 << 10

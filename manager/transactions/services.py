@@ -21,11 +21,6 @@ from core.settings.labels import STACK
 from core.settings.routes import is_router
 from core.settings.service import with_kept_replicas
 from core.settings.stops import StopReason
-from manager.control.engine_checks import check_engine_needs
-from manager.control.logins import changes_no_setting, has_new_login, store_login
-from manager.control.networks import with_network_ids
-from manager.control.references import check_references, check_references_for_rollback
-from manager.control.superseding import note_change, note_removal
 from manager.networks.fixed_addresses import check_fixed_addresses
 from manager.networks.proxied_ports import check_proxied_ports
 from manager.orchestrator.start_conditions import wait_reason
@@ -46,6 +41,11 @@ from manager.storage.paths.commands import check_limit
 from manager.storage.volumes.checks import check_label_levels
 from manager.teams import policy
 from manager.teams.quota import within_quota
+from manager.transactions.engine_checks import check_engine_needs
+from manager.transactions.logins import changes_no_setting, has_new_login, store_login
+from manager.transactions.networks import with_network_ids
+from manager.transactions.references import check_references, check_references_for_rollback
+from manager.transactions.superseding import note_change, note_removal
 from manager.trials.canary_checks import check_canary
 from manager.trials.status import stop_new_tasks, store_update
 from manager.workloads.autoscaler.checks import check_autoscale

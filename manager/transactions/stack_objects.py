@@ -1,9 +1,9 @@
 """Removes the objects that a stack has besides its services."""
 
 from core.model import Config, Network, Secret
-from manager.control import networks, secrets_and_configs
 from manager.state.store import Transaction
 from manager.state.store.kinds import Kind
+from manager.transactions import networks, secrets_and_configs
 
 
 def remove_stack_object(tx: Transaction, kind: Kind, object_id: str) -> None:

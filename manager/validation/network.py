@@ -7,7 +7,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from core.errors import InvalidArgument, PermissionDenied
 from core.model import NetworkSpec, Subnet
 from core.settings.network_options import ENCRYPTED, LAN_DRIVERS, MTU, NO_LAN_ADDRESSES, encryption_of
-from manager.control.validation.checks import check_size
+from manager.validation.checks import check_size
 
 DRIVER = "overlay"
 MAX_NAME = 128

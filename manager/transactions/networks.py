@@ -10,7 +10,6 @@ from core.levels import LEVEL_0_3
 from core.model import Network, NetworkSpec, PublishMode, Service, ServiceSpec
 from core.settings.network_options import is_encrypted
 from core.settings.service import settings_of
-from manager.control import objects
 from manager.networks.overlaps import overlapping
 from manager.orchestrator.update_status import is_under_way
 from manager.queries.encryption import can_encrypt, encryption_problem, with_default_encryption
@@ -20,6 +19,7 @@ from manager.state.store import Transaction, View, lookup
 from manager.state.store.level import level_of
 from manager.teams import policy
 from manager.teams.quota import within_quota
+from manager.transactions import objects
 
 
 def create_network(tx: Transaction, network_id: str, spec: NetworkSpec) -> None:

@@ -26,9 +26,9 @@ from core.model import (
 )
 from core.settings import autoscale, cron, outliers, paths, quorum, ready, socket_mounts, updates, zones
 from core.settings.task_template import expand, templates_of
-from manager.control.validation.checks import check_count, check_duration, check_size
-from manager.control.validation.task import validate_task_spec
 from manager.queries.update_order import ORDERED
+from manager.validation.checks import check_count, check_duration, check_size
+from manager.validation.task import validate_task_spec
 
 _NAME = re.compile(r"[A-Za-z0-9](?:[-_A-Za-z0-9]*[A-Za-z0-9])?")
 _LAST_PORT = 65_535

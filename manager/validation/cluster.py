@@ -8,7 +8,7 @@ from core.settings import log_limit
 from core.settings.releases import KEPT_RECORDS, SAFE, SWARM
 from core.settings.volumes import SHORTEST_INTERVAL, Policy, parse_backup
 from core.timing import LONGEST_NODE_WAIT
-from manager.control.validation.checks import check_count, check_duration, check_size
+from manager.validation.checks import check_count, check_duration, check_size
 
 MIN_HEARTBEAT = 100 * MILLISECOND
 MAX_HEARTBEAT = 3600 * SECOND

@@ -9,9 +9,9 @@ from core.errors import InvalidArgument
 from core.host_addresses import is_ip_address
 from core.model import ContainerSpec, DNSConfig, HealthCheck, Privileges, Ulimit
 from core.text import has_control_characters
-from manager.control.validation.checks import check_count, check_duration, is_json
-from manager.control.validation.mounts import validate_mounts
-from manager.control.validation.secrets_and_configs import validate_references
+from manager.validation.checks import check_count, check_duration, is_json
+from manager.validation.mounts import validate_mounts
+from manager.validation.secrets_and_configs import validate_references
 
 _SIGNAL = re.compile(r"(?:SIG)?[A-Z][A-Z0-9]*(?:[+-]\d+)?|\d{1,2}", re.IGNORECASE)
 _CAPABILITY = re.compile(r"[A-Z][A-Z_]*", re.IGNORECASE)

@@ -8,9 +8,9 @@ from core.errors import InvalidArgument
 from core.model import Hook, Placement, ResourceRequirements, Resources, RestartPolicy, RunOptions, TaskSpec
 from core.settings.run_options import OPTIONS
 from core.units import format_size
-from manager.control.validation.checks import check_count, check_duration, is_json
-from manager.control.validation.container import validate_container
 from manager.queries.constraints import parse_constraints
+from manager.validation.checks import check_count, check_duration, is_json
+from manager.validation.container import validate_container
 
 _MAX_ALIAS = 253
 _ALIAS = re.compile(r"[-_A-Za-z0-9](?:[-_.A-Za-z0-9]*[-_A-Za-z0-9])?")

@@ -21,6 +21,7 @@ from manager.orchestrator import (
     UpdateSupervisor,
     VersionReaper,
 )
+from manager.releases.trial_supervisor import TrialSupervisor
 from manager.routing.certificates.keeper import CertificateKeeper
 from manager.routing.router_keeper import RouterKeeper
 from manager.routing.traffic import ServiceTraffic, Traffic
@@ -29,7 +30,6 @@ from manager.state.controller_runner import Controller
 from manager.storage.paths.keeper import PathKeeper
 from manager.storage.placement import DataPlacement
 from manager.storage.volumes.keeper import VolumeKeeper
-from manager.trials.supervisor import TrialSupervisor
 from manager.workloads.autoscaler.controller import Autoscaler
 from manager.workloads.autoscaler.readings import Readings
 from manager.workloads.cron import CronScheduler

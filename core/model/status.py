@@ -214,7 +214,7 @@ class UpdateStatus:
 
 @dataclass(frozen=True, slots=True)
 class PoolMove:
-    """The early stop of a switch's old tasks that connection pools use. See `manager.control.releases.pools`."""
+    """The early stop of a switch's old tasks that connection pools use. See `manager.releases.switch.pools`."""
 
     task_ids: tuple[str, ...] = ()
     moved_at: int = 0

@@ -99,9 +99,9 @@ class Task:
     """The failures of the tasks that this task replaces; None if it replaces no failed task with its spec."""
     is_excused: bool = False
     """Whether the task's failure does not count against its release. See `manager.orchestrator.retries`, and `refill`
-    in `manager.control.releases.restarts`."""
+    in `manager.releases.restarts`."""
     is_on_trial: bool = False
-    """Whether the task is a new task of a switch or canary update, and was not promoted. See `manager.trials`."""
+    """Whether the task is a new task of a switch or canary update, and was not promoted. See `Service.trial`."""
     scheduled_at: int = 0
     """The scheduled time of the cron job's run to which the task belongs."""
     main: MainTask | None = None

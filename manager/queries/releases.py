@@ -1,4 +1,4 @@
-"""Reads the stored releases of stacks, and says what they keep. manager.control.releases makes and runs them."""
+"""Reads the stored releases of stacks, and says what they keep. manager.releases makes and runs them."""
 
 import zlib
 from collections.abc import Iterator, Mapping, Sequence

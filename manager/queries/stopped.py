@@ -1,4 +1,4 @@
-"""Reads which services are stopped, and which belong together. See manager.control.releases.stopping."""
+"""Reads which services are stopped, and which belong together. See manager.releases.stopping."""
 
 from collections.abc import Iterable
 

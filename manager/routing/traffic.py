@@ -14,10 +14,10 @@ from core.model.traffic import RouteCounts, RouteStatus, RoutingStatus
 from core.settings.routes import is_router
 from core.settings.service import settings_of
 from manager.queries.tasks import is_dead, is_live
+from manager.routing.requests.outages import outage_of
+from manager.routing.requests.request_log import RequestLog
+from manager.routing.requests.route_logs import RouteLogs, requests_in
 from manager.state.store import Commit, Store
-from manager.verdict.outages import outage_of
-from manager.verdict.request_log import RequestLog
-from manager.verdict.route_logs import RouteLogs, requests_in
 
 _RECENT = 60 * SECOND
 _BUCKET = 5 * SECOND

@@ -24,7 +24,6 @@ from identity.credentials import Credentials
 from identity.model import NodeIdentity
 from manager.ca import Authority, NodeCAService, authorize, bootstrap_server, only_root
 from manager.control import Control, RoutedControl, add_control_to_server
-from manager.control.releases.controller import ReleaseSupervisor
 from manager.controllers import new_controllers
 from manager.dispatcher import Dispatcher, DispatcherServicer
 from manager.dispatcher.admission import SessionAdmission
@@ -32,6 +31,7 @@ from manager.feeds import new_feeds
 from manager.images.downloads import Downloader
 from manager.networks.attachment_service import AttachmentsServicer
 from manager.queries.ingress_network import create_ingress_network
+from manager.releases.controller import ReleaseSupervisor
 from manager.routing.certificates.acme.issuer import AcmeIssuer
 from manager.routing.certificates.acme.libraries import load_after_consent
 from manager.routing.certificates.internal import InternalIssuer

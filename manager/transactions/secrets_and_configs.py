@@ -35,7 +35,7 @@ from manager.transactions import objects
 from manager.transactions.references import refers, users_of, versions_of
 from manager.transactions.services import with_spec
 from manager.transactions.superseding import note_change
-from manager.trials.status import store_update
+from manager.transactions.trials import store_update
 
 _MAX_CHANGE = 512 << 10
 """The maximum size of one transaction's changes in bytes. An entry of the Raft log can have 1 MiB."""

@@ -41,13 +41,13 @@ from manager.storage.paths.commands import check_limit
 from manager.storage.volumes.checks import check_label_levels
 from manager.teams import policy
 from manager.teams.quota import within_quota
+from manager.transactions.canary_checks import check_canary
 from manager.transactions.engine_checks import check_engine_needs
 from manager.transactions.logins import changes_no_setting, has_new_login, store_login
 from manager.transactions.networks import with_network_ids
 from manager.transactions.references import check_references, check_references_for_rollback
 from manager.transactions.superseding import note_change, note_removal
-from manager.trials.canary_checks import check_canary
-from manager.trials.status import stop_new_tasks, store_update
+from manager.transactions.trials import stop_new_tasks, store_update
 from manager.workloads.autoscaler.checks import check_autoscale
 from manager.workloads.job_checks import check_cron, created_job, updated_job
 from manager.workloads.quorum_checks import check_quorum

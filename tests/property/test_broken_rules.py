@@ -13,7 +13,6 @@ from core.model import NodeState, ServiceSpec, TaskState, UpdateOrder, UpdateSta
 from core.settings.stops import StopReason
 from core.settings.volumes import Policy
 from manager.allocator.ports import PortTable
-from manager.control.releases import planning, progress, steps
 from manager.dispatcher.assignments import NodeSecretsAndConfigs
 from manager.dispatcher.reports import record_statuses
 from manager.orchestrator import (
@@ -33,6 +32,10 @@ from manager.orchestrator import (
 from manager.orchestrator.rollout import OrderedRollout, Rollout
 from manager.queries import clients
 from manager.queries.tasks import is_live, successor
+from manager.releases import steps
+from manager.releases.judge import release as progress
+from manager.releases.plan import release as planning
+from manager.releases.switch import steps as switch
 from manager.routing import servers
 from manager.scheduler import filters
 from manager.scheduler.node_info import NodeInfo
@@ -40,8 +43,7 @@ from manager.state.store import Transaction, decode_entry, store, transaction
 from manager.stops import gate
 from manager.storage.volumes import homes, orders, placement, transfers
 from manager.transactions import secrets_and_configs, services
-from manager.trials import status as trial_status
-from manager.trials import switch
+from manager.transactions import trials as trial_status
 from manager.workloads import jobs
 from tests.support.cluster_sim.disk import Disk
 from tests.support.cluster_sim.release_run import ReleaseSimulation

@@ -1,4 +1,4 @@
-"""Reports the old tasks of a switch that connection pools keep using. See `manager.control.releases.pools`."""
+"""Reports the old tasks of a switch that connection pools keep using. See `manager.releases.switch.pools`."""
 
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Mapping

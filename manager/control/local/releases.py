@@ -16,7 +16,7 @@ from manager.control.explain import Scratch
 from manager.control.local.base import id_for
 from manager.control.local.objects import ObjectCalls
 from manager.control.local.routing import RoutingCalls
-from manager.control.releases import steps, stopping, submission
+from manager.releases import steps, stopping, submission
 from manager.scheduler.memory import UNMEASURED, MemoryUse
 from manager.state.store import Transaction
 from manager.state.store.level import TooNew

@@ -24,7 +24,7 @@ from manager.routing import router_commands
 from manager.state.store import View
 from manager.teams import policy
 from manager.transactions import services
-from manager.trials.canary_checks import promote_service
+from manager.transactions.canary_checks import promote_service
 from manager.validation import (
     validate_service_spec,
 )

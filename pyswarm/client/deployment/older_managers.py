@@ -1,7 +1,7 @@
 """Chooses the order of updates and guesses the outages where no leader does. This module does no I/O.
 
 That is below feature level 9, and for a stack that is too large for a release. The rules are those of version 0.6.0,
-and must not change. Today's are in `manager.control.releases.update_plan`.
+and must not change. Today's are in `manager.releases.plan`.
 """
 
 from collections.abc import Iterator, Mapping, Sequence

@@ -18,9 +18,9 @@ from manager.networks.ingress_state import IngressTable
 from manager.networks.network_state import NetworkTable
 from manager.queries.nodes import is_lost
 from manager.queries.releases import is_past_watch, newest_release, releases_of, services_of
+from manager.releases.switch.steps import monitor_end
 from manager.routing.router_state import RouterTable
 from manager.state.store import Commit, EventKind, Store
-from manager.trials.switch import monitor_end
 from tests.support.cluster_sim.log_rules import is_live
 
 HOST = "shop.test"

@@ -25,7 +25,6 @@ from core.model import (
     UpdateConfig,
 )
 from core.settings.releases import ACTIVE, Revert, State
-from manager.control.releases.steps import cancel_release
 from manager.queries.releases import (
     active_release,
     changed_services,
@@ -36,6 +35,7 @@ from manager.queries.releases import (
     unpacked,
 )
 from manager.queries.waits import may_still_run
+from manager.releases.steps import cancel_release
 from manager.state.store import Commit, EventKind
 from tests.support.cluster_sim import images
 from tests.support.cluster_sim.agent import HeldTask, SimAgent

@@ -33,8 +33,8 @@ from manager.queries.releases import services_of
 from manager.routing.router_commands import update_router
 from manager.routing.settings import router_of
 from manager.state.store import Commit, Transaction
+from manager.transactions.canary_checks import promote_service
 from manager.transactions.networks import create_network
-from manager.trials.canary_checks import promote_service
 from tests.support.cluster_sim import images
 from tests.support.cluster_sim.agent import HeldTask
 from tests.support.cluster_sim.log_rules import LogRules

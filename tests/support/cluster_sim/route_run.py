@@ -24,7 +24,7 @@ from manager.routing.servers import server_of
 from manager.routing.settings import router_of, router_service
 from manager.routing.traffic import ServiceTraffic
 from manager.state.store import Commit, EventKind
-from manager.trials.canary_checks import promote_service
+from manager.transactions.canary_checks import promote_service
 from tests.support.cluster_sim import images
 from tests.support.cluster_sim.failures import Failures
 from tests.support.cluster_sim.log_rules import is_live

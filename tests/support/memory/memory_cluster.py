@@ -41,19 +41,19 @@ from core.settings.volumes import SHORTEST_INTERVAL
 from identity.certificates import root_fingerprint
 from manager.ca import signing
 from manager.control import Control
-from manager.control.releases.controller import LEADER_GRACE, ReleaseSupervisor
 from manager.controllers import new_controllers
 from manager.images.holders import copying
 from manager.images.keeper import ImageKeeper
 from manager.images.orders import record_status
 from manager.queries.ingress_network import create_ingress_network
+from manager.releases.controller import LEADER_GRACE, ReleaseSupervisor
+from manager.releases.trial_supervisor import TrialSupervisor
 from manager.routing.traffic import ServiceTraffic
 from manager.scheduler.memory import UNMEASURED, MemoryUse
 from manager.state.controller_runner import ControllerRunner
 from manager.state.replicator import Replicator
 from manager.state.store import Commit, Event, Store, Transaction, encode_entry
 from manager.storage.volumes.keeper import VolumeKeeper
-from manager.trials.supervisor import TrialSupervisor
 from manager.workloads.autoscaler.controller import Autoscaler
 from manager.workloads.cron import CronScheduler
 from manager.workloads.one_offs import Leases

@@ -21,7 +21,7 @@ from core.model import (
 )
 from core.settings.labels import STACK
 from core.settings.releases import Revert
-from manager.control.releases import submission
+from manager.releases import submission
 from manager.scheduler.memory import UNMEASURED, MemoryUse
 from tests.support.memory.small_cluster import SmallCluster, spec
 

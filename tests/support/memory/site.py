@@ -18,9 +18,9 @@ from core.settings import ready, updates
 from core.settings.routes import route_labels
 from manager.networks.ingress_state import IngressTable
 from manager.networks.network_state import NetworkTable
+from manager.routing.requests.request_log import RequestLog, from_sums
 from manager.routing.router_state import RouterTable
 from manager.transactions.networks import create_network
-from manager.verdict.request_log import RequestLog, from_sums
 from tests.support.memory.releases import server
 from tests.support.memory.router_cluster import RouterCluster
 from tests.support.memory.shop import Shop

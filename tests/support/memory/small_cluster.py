@@ -31,15 +31,15 @@ from core.model import (
 )
 from core.model.requests import RequestOutcome, SampledRequest
 from core.model.traffic import NO_REPORTS, RouteCounts
-from manager.control.releases.controller import ReleaseSupervisor
 from manager.controllers import new_controllers
 from manager.dispatcher.nodes import Machine, register, set_state
 from manager.dispatcher.reports import record_statuses
+from manager.releases.controller import ReleaseSupervisor
+from manager.routing.requests.route_logs import RouteLogs
 from manager.routing.traffic import ServiceTraffic
 from manager.state.controller_runner import ControllerRunner
 from manager.state.store import Change, Commit, Event, Store, Transaction, encode_entry
 from manager.transactions import services
-from manager.verdict.route_logs import RouteLogs
 from manager.workloads.autoscaler.readings import Readings
 from tests.support.memory.stage import make_node
 

@@ -10,9 +10,6 @@ from core.errors import NotFound
 from core.model import Release, ReleaseRequest, Service
 from core.settings.releases import Cause, Outcome, Progress, State
 from manager.control.for_teams import own_findings
-from manager.control.releases.progress import Judge
-from manager.control.releases.standing import Verdict
-from manager.control.releases.watch import running_watch_time
 from manager.diagnosis import Finding, in_order, of_task
 from manager.diagnosis.releases import sources_of_errors
 from manager.diagnosis.tasks import of_closed_port
@@ -27,6 +24,9 @@ from manager.queries.releases import (
     services_of,
     unpacked,
 )
+from manager.releases.judge.release import Judge
+from manager.releases.standing import Verdict
+from manager.releases.watch.watches import running_watch_time
 from manager.state.store import View
 from pyswarm.common import api
 from pyswarm.common.http import json_response

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from core.model import ServiceSpec
 from core.settings.releases import State
-from manager.control.releases.steps import cancel_release
+from manager.releases.steps import cancel_release
 from tests.support.cluster_sim.mixed.memory import Memory
 from tests.support.cluster_sim.mixed.mistakes import with_mistake
 from tests.support.cluster_sim.mixed.project import Project, Table

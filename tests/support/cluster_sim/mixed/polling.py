@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from unittest.mock import patch
 
 from core.clock import SECOND
-from manager.control.releases import controller
+from manager.releases import controller
 from manager.state.store import Commit
 from tests.support.cluster_sim.mixed.world import MixedWorld
 

@@ -17,8 +17,8 @@ from core.model import (
     UpdateStatus,
 )
 from core.settings.labels import STACK
-from manager.control.releases.stopping import stop_services
 from manager.diagnosis.counts import count_tasks
+from manager.releases.stopping import stop_services
 from pyswarm.daemon.metrics.cluster import LeaderCollector, total_metrics
 from pyswarm.daemon.task_lookup import running_tasks
 from tests.support.memory.small_cluster import spec

@@ -30,8 +30,8 @@ from core.model import (
 from core.model import VolumeJobKind as Job
 from core.settings.labels import STACK
 from core.settings.volumes import BACKUP_BEFORE, HOMES, MOVE_ON_DRAIN
-from manager.control.releases.stopping import stop_services
 from manager.diagnosis.risks import risks_of
+from manager.releases.stopping import stop_services
 from manager.storage.volumes import commands, problems
 from manager.storage.volumes.orders import orders_for
 from manager.transactions import secrets_and_configs

@@ -32,13 +32,13 @@ from core.settings.labels import STACK
 from core.settings.quorum import LABEL
 from core.settings.releases import State
 from core.settings.volumes import BACKUP
-from manager.control.releases.stopping import start_services, stop_services
 from manager.diagnosis import Code, Phase, Severity, of_service, status_of
 from manager.diagnosis.risks import risks_of
 from manager.hazards.judge import hazards_of
 from manager.hazards.proposal import Proposal
 from manager.notifications.causes import problems_in
 from manager.queries.conditions import serves
+from manager.releases.stopping import start_services, stop_services
 from manager.state.store.level import TooNew
 from manager.storage.volumes import commands
 from manager.transactions.nodes import update_node

@@ -1,0 +1,349 @@
+"""Turns a request into a release: compares the wanted specs with the stack's services. Changes nothing."""
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from typing import NamedTuple
+
+from core.docker.images import images_of
+from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, ServiceRefused
+from core.levels import LEVEL_0_5, LEVEL_0_6
+from core.model import DependencyCondition, Release, ReleasedService, ReleaseRequest, ReleaseWatch, Service, ServiceSpec
+from core.model.releases import ReleaseOptions
+from core.model.secrets_and_configs import R, key_of, name_of, noun_of, references_of, referring_to
+from core.settings.labels import STACK
+from core.settings.releases import ACTIVE, FOR_DATA, Action, Revert, Spared, State
+from core.settings.service import settings_of, with_kept_replicas
+from manager.images.catalog import with_pinned_image
+from manager.orchestrator.start_conditions import has_completed
+from manager.orchestrator.update_status import HALTED, has_unfinished_revert, state_of
+from manager.queries.logins import login_of, with_login
+from manager.queries.releases import (
+    Specs,
+    active_release,
+    changed_services,
+    count_of,
+    is_first,
+    is_same_spec,
+    last_change,
+    packed,
+    releases_of,
+    restorable,
+    services_of,
+    unpacked,
+    without_restarts,
+)
+from manager.queries.stopped import awaits_first_start, is_stopped, with_dependencies
+from manager.queries.teams import keeps_credentials
+from manager.releases.backups import planned_backups
+from manager.releases.one_shots import ran_to_completion
+from manager.releases.plan.defaults import with_default_orders
+from manager.releases.plan.order import in_order
+from manager.releases.plan.removals import with_removal_times
+from manager.releases.plan.services import with_plans
+from manager.releases.restarts import left_off, restarted_specs
+from manager.routing.route_checks import with_route_ports
+from manager.scheduler.memory import MemoryUse
+from manager.state.store import View
+from manager.state.store.level import level_of
+from manager.transactions.networks import with_network_ids
+from manager.validation import validate_service_spec
+
+_UNCHANGED = (Action.KEEP, Action.SKIP)
+_WITHOUT_RUN = {Action.CREATE: Action.SKIP, Action.UPDATE: Action.SKIP, Action.RUN: Action.KEEP}
+
+
+class _Goal(NamedTuple):
+    specs: Mapping[str, ServiceSpec]
+    """The services that the request names."""
+    removed: Collection[str]
+    rollback_to: int = 0
+    undoes: int = 0
+
+
+def plan_release(view: View, request: ReleaseRequest, memory: MemoryUse) -> Release:
+    """Return the release for a request, without an id. The request's networks, secrets and configs must exist."""
+    releases = releases_of(view, request.stack)
+    services = services_of(view, request.stack)
+    goal = _goal(view, request, services)
+    versions = without_restarts(releases)
+    inherited = _inherited(versions[0], services) if versions and not request.options.is_restart else {}
+    plan = _Plan(view, request, goal, services, inherited)
+    changed = plan.changed
+    watch = None
+    if request.options.is_ordered and level_of(view) >= LEVEL_0_5:
+        watch = ReleaseWatch()
+        changed = with_removal_times(view, changed, services, plan.wanted)
+    release = Release(
+        stack=request.stack,
+        number=releases[0].number + 1 if releases else 1,
+        options=_options_of(request, versions),
+        services=(*in_order(view, changed, plan.wanted, request.options.is_ordered), *plan.kept),
+        specs=packed(Specs(plan.wanted, plan.earlier)),
+        has_specs=True,
+        pins=_pins(plan.wanted.values()),
+        earlier_pins=_pins(plan.earlier.values()),
+        is_rollback=request.is_rollback,
+        rollback_to=goal.rollback_to,
+        undoes=goal.undoes,
+        previous=next((item.number for item in versions if item.state == State.SUCCEEDED), 0),
+        backups=planned_backups(view, changed, plan.wanted.values()),
+        watch=watch,
+    )
+    return with_plans(view, release, memory) if watch is not None and level_of(view) >= LEVEL_0_6 else release
+
+
+def _options_of(request: ReleaseRequest, versions: Sequence[Release]) -> ReleaseOptions:
+    """Return the request's options. A rollback or restart has no files, so those of the last deployment count."""
+    if versions and (request.is_rollback or request.options.is_restart):
+        return replace(request.options, may_stop_first=versions[0].options.may_stop_first)
+    return request.options
+
+
+class _Plan:
+    """The action for each service of a stack, and the specs after the release and after its revert."""
+
+    def __init__(
+        self,
+        view: View,
+        request: ReleaseRequest,
+        goal: _Goal,
+        services: Mapping[str, Service],
+        inherited: Mapping[str, ServiceSpec | None],
+    ) -> None:
+        self._view = view
+        self._request = request
+        self._goal = goal
+        self._inherited = inherited
+        self._stopped = _found_stopped(view, request, goal, services)
+        self._after = {item.spec.name: item.after for item in request.services}
+        current = {name: service.spec for name, service in services.items()}
+        self.wanted = {name: spec for name, spec in (current | dict(goal.specs)).items() if name not in goal.removed}
+        self.earlier: dict[str, ServiceSpec] = {}
+        self.changed: list[ReleasedService] = []
+        self.kept: list[ReleasedService] = []
+        # Only new files can turn a one-shot service into another kind.
+        former_one_shots = _present_one_shots(services) - self._after.keys()
+        one_shots = _one_shots(self.wanted.values()) | former_one_shots
+        for name in sorted({*self.wanted, *current, *inherited}):
+            self._add(name, services.get(name), name in one_shots)
+
+    def _add(self, name: str, service: Service | None, is_one_shot: bool) -> None:
+        had_completed = service is not None and ran_to_completion(self._view, service)
+        runs_once = is_one_shot or had_completed
+        action = _action(self._view, self.wanted.get(name), service, is_one_shot, name in self._goal.specs)
+        if self._request.options.is_restart and name in self._goal.specs:
+            action = Action.RUN
+        was_stopped = name in self._stopped
+        if was_stopped and action == Action.KEEP:
+            action = Action.RUN
+        if runs_once and self._request.is_rollback and not self._request.run_jobs:
+            action = _WITHOUT_RUN.get(action, action)
+        earlier = self._earlier_spec(name, service, action, runs_once)
+        if action in _UNCHANGED and service is not None:
+            self.wanted[name] = with_credentials(service.spec, current=self.wanted.get(name), view=self._view)
+        elif action == Action.SKIP:
+            del self.wanted[name]
+        if action == Action.KEEP and not is_same_spec(earlier, self.wanted.get(name)):
+            # An unfinished release has made this change. This release must watch it, and may have to revert it.
+            action = Action.REMOVE if service is None else Action.RUN
+        replicas = count_of(service.spec) if service else None
+        member = ReleasedService(name, action, is_one_shot, had_completed, replicas=replicas, was_stopped=was_stopped)
+        if action not in _UNCHANGED:
+            self.changed.append(replace(member, after=self._after.get(name, ())))
+            if earlier is not None:
+                self.earlier[name] = earlier
+        elif name in self.wanted or action == Action.SKIP:
+            self.kept.append(member)
+
+    def _earlier_spec(self, name: str, service: Service | None, action: Action, runs_once: bool) -> ServiceSpec | None:
+        """Return what a revert gives the service; None if it removes the service."""
+        if action == Action.REMOVE and service is not None and awaits_first_start(service):
+            return None  # it has never started, and on its return it would not wait for its migration
+        current = service.spec if service else None
+        return current if runs_once else self._inherited.get(name, current)
+
+
+@contextmanager
+def about_service(name: str) -> Iterator[None]:
+    """Turn a refusal into ServiceRefused, which names the service."""
+    try:
+        yield
+    except ServiceRefused:
+        raise
+    except (InvalidArgument, NotFound, AlreadyExists, FailedPrecondition) as error:
+        raise ServiceRefused(name, error.message) from None
+
+
+def with_credentials(
+    spec: ServiceSpec, credentials: str = "", current: ServiceSpec | None = None, view: View | None = None
+) -> ServiceSpec:
+    """Return `spec` with the given credentials, else those of `current` if `keeps_credentials`, else its own."""
+    if current is not None and keeps_credentials(view, spec, current):
+        credentials = credentials or login_of(current)
+    return with_login(spec, credentials or login_of(spec))
+
+
+def _action(view: View, spec: ServiceSpec | None, service: Service | None, is_one_shot: bool, is_named: bool) -> Action:
+    if spec is None:
+        return Action.KEEP if service is None else Action.REMOVE
+    if service is None:
+        return Action.CREATE
+    if not is_same_spec(spec, service.spec):
+        return Action.UPDATE
+    if is_one_shot:
+        is_due = spec.mode.is_job or not has_completed(view, service)
+    else:
+        is_due = state_of(service) in HALTED or has_unfinished_revert(service) or bool(left_off(view, service))
+    lacks_schedule = service.cron is None and bool(settings_of(spec).cron)  # an earlier version has stored it
+    return Action.RUN if is_named and (is_due or service.halted or lacks_schedule) else Action.KEEP
+
+
+def _found_stopped(view: View, request: ReleaseRequest, goal: _Goal, services: Mapping[str, Service]) -> set[str]:
+    """Return the stopped services that a deployment starts or removes, also for one that it supersedes."""
+    if not request.services:
+        return set()
+    needed = with_dependencies(view, [Service(spec=spec) for spec in goal.specs.values()])
+    names = {name for name in (*needed, *goal.removed) if name in services and is_stopped(view, services[name])}
+    if active := active_release(view, request.stack):
+        names |= {item.name for item in active.services if item.was_stopped and item.name in needed}
+    return names
+
+
+def _one_shots(specs: Collection[ServiceSpec]) -> set[str]:
+    """Return the names of the jobs without a schedule, and of the services whose completion another one awaits."""
+    awaited = {
+        item.service
+        for spec in specs
+        for item in spec.depends_on
+        if item.condition is DependencyCondition.SERVICE_COMPLETED_SUCCESSFULLY
+    }
+    return {
+        spec.name
+        for spec in specs
+        if (spec.mode.is_job or spec.name in awaited) and not (settings_of(spec).cron or settings_of(spec).sidecar)
+    }
+
+
+def _present_one_shots(services: Mapping[str, Service]) -> set[str]:
+    marked = {name for name, service in services.items() if service.release and service.release.is_one_shot}
+    return marked | _one_shots([service.spec for service in services.values()])
+
+
+def _counts_as_good(release: Release) -> bool:
+    """Return whether the release has succeeded. One without a revert or a timeout counts as good until it fails."""
+    is_unwatched = release.options.revert == Revert.NEVER and not release.options.timeout
+    return release.state == State.SUCCEEDED or (release.state in ACTIVE and is_unwatched)
+
+
+def _inherited(last: Release, services: Mapping[str, Service]) -> dict[str, ServiceSpec | None]:
+    """Return the earlier specs of a release that has not reached a good state, except for what users have changed.
+
+    Under `safe`, a version that has stayed because of its data is the one to which later reverts return.
+    """
+    if _counts_as_good(last) or last.state == State.REVERTED:
+        return {}
+    staying = (*FOR_DATA, Spared.NEEDED) if last.watch is not None else ()
+    return {
+        member.name: unpacked(last.specs).earlier.get(member.name)
+        for member in changed_services(last)
+        if member.spared not in staying
+        if (services[member.name].release is not None if member.name in services else member.action == Action.REMOVE)
+    }
+
+
+def _goal(view: View, request: ReleaseRequest, services: Mapping[str, Service]) -> _Goal:
+    if request.options.is_restart:
+        return _Goal(restarted_specs(view, request, services, _present_one_shots(services)), removed=())
+    if request.restarted:
+        raise InvalidArgument("only a restart can name services to restart")
+    if request.is_rollback:
+        return _goal_of_rollback(view, request, services)
+    return _goal_of_deployment(view, request, services)
+
+
+def _goal_of_deployment(view: View, request: ReleaseRequest, services: Mapping[str, Service]) -> _Goal:
+    staying = [] if request.prune else [service.spec for service in services.values()]
+    specs: dict[str, ServiceSpec] = {}
+    for spec in with_default_orders(request.services, staying):
+        with about_service(spec.name):
+            if spec.name in specs:
+                raise InvalidArgument("the request has this service twice")
+            if spec.labels.get(STACK) != request.stack:
+                raise InvalidArgument(f"a service of this stack needs the label {STACK}={request.stack}")
+            specs[spec.name] = _as_stored(view, spec, services.get(spec.name))
+    return _Goal(specs, services.keys() - specs.keys() if request.prune else ())
+
+
+def _as_stored(view: View, spec: ServiceSpec, service: Service | None) -> ServiceSpec:
+    """Return `spec` with ids, digests and the values that an update keeps."""
+    own, current = spec.task.container, service.spec if service else None
+    secrets, configs = (_with_id(view, item) for item in own.secrets), (_with_id(view, item) for item in own.configs)
+    container = replace(own, secrets=tuple(secrets), configs=tuple(configs))
+    spec = replace(spec, task=replace(spec.task, container=container))
+    validate_service_spec(spec)
+    spec = with_kept_replicas(with_route_ports(with_network_ids(view, with_pinned_image(view, spec)), current), current)
+    if current is not None and spec.mode is current.mode and settings_of(spec).sidecar:
+        # Clients see the numbers of the main service.
+        numbers = {key: getattr(current, key) for key in ("replicas", "total_completions", "max_concurrent")}
+        spec = replace(spec, **numbers)
+    return with_credentials(spec, own.registry_auth, current, view)
+
+
+def _with_id(view: View, reference: R) -> R:
+    kind, name = key_of(reference)[0], name_of(reference)
+    if (found := view.named(kind, name)) is None:
+        raise InvalidArgument(f"{noun_of(kind)} not found: {name}")
+    return referring_to(reference, found.id)
+
+
+def _goal_of_rollback(view: View, request: ReleaseRequest, services: Mapping[str, Service]) -> _Goal:
+    if not services:
+        raise NotFound(f"nothing found in stack: {request.stack}. If it was removed, deploy it again")
+    if request.rollback_to:
+        goal = _goal_of_release(view, request.stack, request.rollback_to, services)
+    else:
+        goal = _goal_before_last_change(view, request.stack, services)
+    specs = {}
+    for name, spec in goal.specs.items():
+        current = services[name].spec if name in services else None
+        specs[name] = with_credentials(spec, request.credentials.get(name, ""), current, view)
+    return goal._replace(specs=specs)
+
+
+def _goal_of_release(view: View, stack: str, number: int, services: Mapping[str, Service]) -> _Goal:
+    releases = releases_of(view, stack)
+    target = next((item for item in releases if item.number == number), None)
+    if target is None:
+        raise NotFound(f"stack {stack} has no release {number}: see `pyswarm stack releases {stack}`")
+    kept = restorable(view, releases)
+    if target not in kept:
+        reason = "it is no longer kept" if target.state == State.SUCCEEDED else "it has not succeeded"
+        if target.options.is_restart:
+            reason = "it is only a restart"
+        others = f"choose {', '.join(str(item.number) for item in kept)}"
+        advice = others if kept else "to keep future releases, run `pyswarm update --release-history 5`"
+        raise FailedPrecondition(f"release {number} of {stack} cannot be restored, because {reason}: {advice}")
+    specs = unpacked(target.specs).wanted
+    return _Goal(specs, services.keys() - specs.keys(), number)
+
+
+def _goal_before_last_change(view: View, stack: str, services: Mapping[str, Service]) -> _Goal:
+    last = last_change(releases_of(view, stack)) or Release()
+    is_retry = last.is_rollback and not _counts_as_good(last)
+    source = unpacked(last.specs).wanted if is_retry else unpacked(last.specs).earlier
+    names = [member.name for member in changed_services(last)]
+    specs = {name: source[name] for name in names if name in source}
+    removed = {name for name in names if name not in source}
+    if is_first(last) or not (specs or services.keys() - removed):
+        raise FailedPrecondition(
+            f"no earlier state of {stack} is stored: the stack has not changed since `pyswarm stack deploy` created it"
+        )
+    if is_retry:
+        return _Goal(specs, removed, last.rollback_to, last.undoes)
+    return _Goal(specs, removed, undoes=last.number)
+
+
+def _pins(specs: Collection[ServiceSpec]) -> tuple[str, ...]:
+    files = (key_of(item)[1] for spec in specs for item in references_of(spec.task.container))
+    return tuple(sorted({*files, *(image for spec in specs for image in images_of(spec.task))}))

@@ -1,0 +1,83 @@
+"""Decides which one-shot services run again in a restored cluster, which has lost the tasks with their results.
+
+A volume's backup can be older than the last migration, so the migration of the version that serves runs again.
+"""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from core.model import DependencyCondition, Release, Service
+from core.settings.labels import STACK
+from core.settings.releases import Action, Revert, State
+from manager.orchestrator.start_conditions import wait_reason
+from manager.queries.releases import is_first, releases_of, without_restarts
+from manager.queries.sidecars import is_sidecar
+from manager.releases.one_shots import ran_to_completion
+from manager.state.store import Transaction, View
+
+_IN_EFFECT = (State.WAITING, State.RUNNING, State.SUCCEEDED)
+
+
+def one_shots_in(view: View) -> list[Service]:
+    """Return the services that run to completion. Call this while their tasks exist."""
+    awaited = _awaited_in(view)
+
+    def is_one_shot(service: Service) -> bool:
+        if service.cron is not None or is_sidecar(service):
+            return False
+        is_marked = service.release is not None and service.release.is_one_shot
+        return is_marked or service.spec.mode.is_job or service.spec.name in awaited or ran_to_completion(view, service)
+
+    return list(filter(is_one_shot, view.services()))
+
+
+def hold_back(tx: Transaction, one_shots: Sequence[Service]) -> None:
+    """Halt the one-shot services of undone releases, and let the others wait for their dependencies.
+
+    Call this after the tasks were deleted. Other services do not wait, so a migration that fails causes no outage.
+    """
+    awaited = _awaited_in(tx)
+    halted = {item.spec.name for item in one_shots if item.halted or _is_undone(tx, item, item.spec.name in awaited)}
+    while blocked := {item.spec.name for item in one_shots if _awaited_by(item) & halted} - halted:
+        halted |= blocked
+    for service in one_shots:
+        if service.spec.name in halted:
+            # Without its tasks, only the mark keeps a rollback from running the service.
+            mark = replace(service.release, is_one_shot=True) if service.release else None
+            tx.change(service, halted=True, wait_reason="", release=mark)
+        else:
+            tx.change(service, wait_reason=wait_reason(tx, service.spec))
+
+
+def _is_undone(view: View, service: Service, is_awaited: bool) -> bool:
+    """Return whether the service has the spec of a release that was reverted or rolled back."""
+    if service.release is None:
+        return False
+    releases = without_restarts(releases_of(view, service.spec.labels.get(STACK, "")))
+    for release in releases:
+        if release.id == service.release.id:
+            return not (service.release.is_revert or _keeps_its_specs(release))
+        if not _keeps_its_specs(release):
+            continue
+        action = next((item.action for item in release.services if item.name == service.spec.name), None)
+        if action == Action.SKIP:
+            return True
+        if action == Action.KEEP and is_awaited and not release.is_rollback:
+            return False  # a later deployment relies on the same migration
+    return not any(map(_keeps_its_specs, releases))  # the service's own release is no longer stored
+
+
+def _keeps_its_specs(release: Release) -> bool:
+    if release.state in (State.REVERTING, State.REVERTED):
+        return False
+    return release.state in _IN_EFFECT or release.options.revert == Revert.NEVER or is_first(release)
+
+
+def _awaited_in(view: View) -> set[str]:
+    return {name for service in view.services() for name in _awaited_by(service)}
+
+
+def _awaited_by(service: Service) -> set[str]:
+    """Return the names of the services whose completion this one depends on."""
+    completed = DependencyCondition.SERVICE_COMPLETED_SUCCESSFULLY
+    return {item.service for item in service.spec.depends_on if item.condition is completed}

@@ -1,4 +1,4 @@
-"""Reports an engine, a disk or a file server that hangs. See `manager.queries.impairments` for the effects."""
+"""Reports an engine, a disk or a file server that hangs. See `manager.rules.impairments` for the effects."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable

@@ -30,14 +30,14 @@ from manager.allocator.networks import NetworkTable
 from manager.allocator.peers import peers_of
 from manager.allocator.ports import PortTable
 from manager.orchestrator.ordered import waits_for_slot
-from manager.queries.handover import rivals_of
-from manager.queries.ingress_network import needs_route_address, successor_of
-from manager.queries.releases import former_address
-from manager.queries.sidecars import shares_of
-from manager.queries.tasks import is_dead, is_live, is_wanted
-from manager.queries.unproved import awaits_proof
-from manager.queries.update_order import is_safe
-from manager.queries.waits import may_still_run
+from manager.rules.handover import rivals_of
+from manager.rules.ingress_network import needs_route_address, successor_of
+from manager.rules.releases import former_address
+from manager.rules.sidecars import shares_of
+from manager.rules.tasks import is_dead, is_live, is_wanted
+from manager.rules.unproved import awaits_proof
+from manager.rules.update_order import is_safe
+from manager.rules.waits import may_still_run
 from manager.state.store import Event, EventKind, Transaction, View
 from manager.state.worklist import Worklist
 

@@ -6,11 +6,11 @@ import zlib
 from core.model import RunOptions, Service, Task, TaskState, Volume
 from core.settings.sidecars import NETWORK
 from core.settings.socket_mounts import is_engine_socket
-from manager.queries.bindings import bindings_of
-from manager.queries.data import data_mounts
-from manager.queries.tasks import awaits_stop_of, is_live, neighbours
-from manager.queries.unnamed import unnamed_data_of
-from manager.queries.update_order import is_safe
+from manager.rules.bindings import bindings_of
+from manager.rules.data import data_mounts
+from manager.rules.tasks import awaits_stop_of, is_live, neighbours
+from manager.rules.unnamed import unnamed_data_of
+from manager.rules.update_order import is_safe
 from manager.state.store import PENDING, View
 
 SHORT_ID = 12

@@ -9,9 +9,9 @@ from core.model import Peers, ReadyState, Task, TaskState
 from core.settings.ready import MAX_OPEN_PORTS, Speaks
 from core.settings.releases import State
 from core.settings.service import settings_of
-from manager.queries.handover import rivals_of
-from manager.queries.releases import safe_release_of, unpacked
-from manager.queries.tasks import (
+from manager.rules.handover import rivals_of
+from manager.rules.releases import safe_release_of, unpacked
+from manager.rules.tasks import (
     counts_as_running,
     ended_by_itself,
     is_live,
@@ -20,8 +20,8 @@ from manager.queries.tasks import (
     newest,
     replaces_tasks,
 )
-from manager.queries.update_order import depends_on_connections
-from manager.queries.waits import may_still_run
+from manager.rules.update_order import depends_on_connections
+from manager.rules.waits import may_still_run
 from manager.state.store import View, slot_of
 from manager.state.store.level import level_of
 

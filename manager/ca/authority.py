@@ -14,7 +14,7 @@ from core.transport.rpc import error_of
 from identity.credentials import Credentials
 from identity.model import MANAGER_NAME
 from manager.ca.signing import Issued, admit, parse_availability, reissue, renew, replace_invalid
-from manager.queries.node_addresses import check_joining
+from manager.rules.node_addresses import check_joining
 from manager.state.replicator import Replicator
 from manager.state.store import Transaction, View
 from proto import ca_pb2 as pb

@@ -27,10 +27,10 @@ from manager.diagnosis.remedies import (
     remedy,
     unserved_ports,
 )
-from manager.queries.impairments import impairment_text
-from manager.queries.pressure import pressure_text, shortages_of
-from manager.queries.tasks import example_task, host_of, is_dead, is_live
-from manager.queries.update_order import ORDERED
+from manager.rules.impairments import impairment_text
+from manager.rules.pressure import pressure_text, shortages_of
+from manager.rules.tasks import example_task, host_of, is_dead, is_live
+from manager.rules.update_order import ORDERED
 from manager.scheduler.verdicts import verdicts
 from manager.state.controller_runner import ControllerRunner
 from manager.state.store import Transaction, View

@@ -10,10 +10,10 @@ from core.model import Config, Network, Node, Role, Secret, Service, ServiceMode
 from core.model.routes import Route
 from core.settings.labels import STACK
 from manager.control.api import Filters
-from manager.queries.bindings import users_of
-from manager.queries.finding import Code, Finding, Severity, SubjectKind
-from manager.queries.lookup import find_node, find_service
-from manager.queries.tasks import is_dirty, iteration_of
+from manager.finding import Code, Finding, Severity, SubjectKind
+from manager.rules.bindings import users_of
+from manager.rules.tasks import is_dirty, iteration_of
+from manager.state.lookup import find_node, find_service
 from manager.state.store import STORED, View
 from manager.transactions import networks
 

@@ -55,9 +55,9 @@ from manager.control.kinds import CONTROLLED, select
 from manager.diagnosis import Finding, ServiceStatus
 from manager.diagnosis.cluster import of_objects
 from manager.diagnosis.counts import TaskCounts
+from manager.finding import OF_HOSTS, SubjectKind
 from manager.images.catalog import find_image
-from manager.queries.finding import OF_HOSTS, SubjectKind
-from manager.queries.lookup import find_newest_task, find_service
+from manager.state.lookup import find_newest_task, find_service
 from manager.state.store import STORED, Event, Kind, Store, View, lookup
 from manager.streams.watch import Changes, Selector
 from manager.teams import policy

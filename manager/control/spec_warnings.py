@@ -7,7 +7,7 @@ from core.host_addresses import is_loopback, is_wildcard
 from core.levels import LEVEL_0_3
 from core.model import Protocol, PublishMode, Service, ServiceSpec
 from core.settings.service import settings_of
-from manager.queries.tasks import counts_as_running, replaces_tasks
+from manager.rules.tasks import counts_as_running, replaces_tasks
 from manager.state.store import View
 
 _PAGE = 4096

@@ -12,7 +12,7 @@ from manager.diagnosis.route_check import RouteCheck
 from manager.diagnosis.service import of_service
 from manager.diagnosis.status import Phase, ServiceStatus, status_of
 from manager.diagnosis.tasks import of_task
-from manager.queries.finding import Code, Finding, Severity, in_order
+from manager.finding import Code, Finding, Severity, in_order
 
 __all__ = [
     "Code",

@@ -6,7 +6,7 @@ from core.clock import SECOND
 from core.model import Node, NodeState
 from core.words import pluralize
 from manager.diagnosis.nodes import subject_of_node
-from manager.queries.finding import CLUSTER, Code, Finding, Severity, roughly, whole_seconds
+from manager.finding import CLUSTER, Code, Finding, Severity, roughly, whole_seconds
 from manager.state.store import View
 
 _TURN_ON = "`timedatectl set-ntp true`"

@@ -11,9 +11,9 @@ from manager.diagnosis.encryption import of_conversion
 from manager.diagnosis.nodes import of_nodes, subject_of_node
 from manager.diagnosis.releases import of_expiries, of_releases, of_worse_paths
 from manager.diagnosis.route_check import RouteCheck
+from manager.finding import CLUSTER, Code, Finding, Severity, Subject, SubjectKind, about, subject_of
 from manager.images.findings import of_images
 from manager.notifications.notifiers import of_notifiers
-from manager.queries.finding import CLUSTER, Code, Finding, Severity, Subject, SubjectKind, about, subject_of
 from manager.routing.certificates.findings import of_gateway
 from manager.state.store import View
 from manager.storage.paths.advice import of_paths

@@ -9,7 +9,7 @@ from core.model import PortConfig, Protocol, PublishMode, Task, TaskState
 from core.settings.ready import accepts_clients, ingress_address, plain_address
 from core.units import format_rate, format_size
 from core.words import pluralize, shortened
-from manager.queries.finding import START_TIME, Code, Finding, Severity
+from manager.finding import START_TIME, Code, Finding, Severity
 from proto.streams_pb2 import ContainerFacts, ImageProgress, ListeningSocket
 
 _MAX_LINES = 5

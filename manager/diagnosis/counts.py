@@ -4,9 +4,9 @@ from typing import NamedTuple
 
 from core.model import Node, Service, ServiceMode, Task, TaskState
 from manager.diagnosis.placement import is_on_down_node, is_prepared_beside
-from manager.queries.clients import has_active_version, is_switching
-from manager.queries.sidecars import is_sidecar, main_of
-from manager.queries.tasks import counts_as_running, is_wanted, iteration_of, replicas_of
+from manager.rules.clients import has_active_version, is_switching
+from manager.rules.sidecars import is_sidecar, main_of
+from manager.rules.tasks import counts_as_running, is_wanted, iteration_of, replicas_of
 from manager.state.store import Commit, Event, EventKind, Store, View
 
 

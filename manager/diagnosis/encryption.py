@@ -4,9 +4,9 @@ from collections.abc import Iterator
 
 from core.model.node_addresses import is_public
 from core.model.tunnels import ENCRYPT_COMMAND, PLAIN_IN_PUBLIC
-from manager.queries.encryption import is_convertible
-from manager.queries.finding import CLUSTER, Code, Finding, Severity
-from manager.queries.node_addresses import data_path_of
+from manager.finding import CLUSTER, Code, Finding, Severity
+from manager.rules.encryption import is_convertible
+from manager.rules.node_addresses import data_path_of
 from manager.state.store import View
 
 

@@ -9,11 +9,11 @@ from core.model import Service, Task, TaskState
 from core.words import pluralize
 from manager.diagnosis.placement import is_on_down_node
 from manager.diagnosis.remedies import describe, failed_at, has_failed, is_fault_of_the_host, remedy
+from manager.finding import Code, Finding, Severity, whole_seconds
 from manager.orchestrator.restart import is_filled
 from manager.orchestrator.retries import backoff_end
-from manager.queries.conditions import RUNS, condition_of
-from manager.queries.finding import Code, Finding, Severity, whole_seconds
-from manager.queries.tasks import (
+from manager.rules.conditions import RUNS, condition_of
+from manager.rules.tasks import (
     counts_as_running,
     ended_by_itself,
     in_order,

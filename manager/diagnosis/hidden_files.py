@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from core.model import HiddenFiles, Service, Task
 from core.settings.volumes import FROM_IMAGE, FromImage, from_image
 from core.words import pluralize
-from manager.queries.finding import Code, Finding, Severity
+from manager.finding import Code, Finding, Severity
 
 _REMEDY = (
     f"to add each image's files to the volume, label it {FROM_IMAGE}={FromImage.ADD} (never a database's volume); "

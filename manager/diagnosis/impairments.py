@@ -4,10 +4,10 @@ from collections.abc import Iterator, Sequence
 
 from core.model import NodeReport, NodeState, Task
 from core.model.status import MTU_REMEDY, ReportCode
-from manager.queries.finding import CLUSTER, Code, Finding, Severity
-from manager.queries.impairments import hang_of, impairment_text
-from manager.queries.nodes import hostname_of
-from manager.queries.tasks import label_of
+from manager.finding import CLUSTER, Code, Finding, Severity
+from manager.rules.impairments import hang_of, impairment_text
+from manager.rules.nodes import hostname_of
+from manager.rules.tasks import label_of
 from manager.state.store import View
 
 

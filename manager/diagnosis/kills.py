@@ -9,8 +9,8 @@ from core.settings.defaults import grace_period
 from core.settings.teams import limits_of
 from core.units import format_duration, format_size
 from manager.diagnosis.remedies import failed_at, lacked_host_memory, remedy
-from manager.queries.finding import Code, Finding, Severity
-from manager.queries.tasks import host_of, label_of, newest, replaces_tasks
+from manager.finding import Code, Finding, Severity
+from manager.rules.tasks import host_of, label_of, newest, replaces_tasks
 from manager.state.store import View
 
 RECENT = 900 * SECOND

@@ -4,8 +4,8 @@ from core.clock import SECOND
 from core.model import Service, Task
 from manager.diagnosis.cluster import of_objects
 from manager.diagnosis.status import ServiceStatus, status_of
-from manager.queries.finding import Finding, Severity
-from manager.queries.sidecars import is_sidecar
+from manager.finding import Finding, Severity
+from manager.rules.sidecars import is_sidecar
 from manager.state.store import Commit, Store
 
 _SHORT, _LONG = SECOND, 10 * SECOND

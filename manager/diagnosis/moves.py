@@ -5,15 +5,15 @@ from collections.abc import Iterator, Sequence
 from core.model import Availability, Node, Role, Service, ServiceMode, Silence, Task
 from core.settings.stops import StopReason, stop_text
 from manager.diagnosis.placement import is_on_down_node, is_waiting
+from manager.finding import Code, Finding, Remedy, Severity, whole_seconds
 from manager.orchestrator.moves import reason_to_replace
-from manager.queries.bindings import stays_with_data
-from manager.queries.conditions import serves
-from manager.queries.finding import Code, Finding, Remedy, Severity, whole_seconds
-from manager.queries.last_servers import has_extended_grace
-from manager.queries.nodes import end_of_silence, hostname_of, reports_engine_error
-from manager.queries.tasks import holds_slot, host_of, is_dirty, is_unplaceable, label_of, neighbours, service_for
-from manager.queries.unnamed import has_unnamed_data
-from manager.queries.waits import may_still_run, runs_to_its_end, silence_endured_by
+from manager.rules.bindings import stays_with_data
+from manager.rules.conditions import serves
+from manager.rules.last_servers import has_extended_grace
+from manager.rules.nodes import end_of_silence, hostname_of, reports_engine_error
+from manager.rules.tasks import holds_slot, host_of, is_dirty, is_unplaceable, label_of, neighbours, service_for
+from manager.rules.unnamed import has_unnamed_data
+from manager.rules.waits import may_still_run, runs_to_its_end, silence_endured_by
 from manager.state.store import View
 from manager.stops.gate import reason_to_leave, why_must_stay
 from manager.stops.guards import Awaited, stops_without_successor

@@ -16,17 +16,17 @@ from manager.diagnosis.impairments import of_lossy_links, on_impaired_nodes
 from manager.diagnosis.pressure import of_pressure
 from manager.diagnosis.remedies import network_errors, unserved_ports
 from manager.diagnosis.shares import of_hung_shares
+from manager.finding import Code, Finding, Severity, Subject, SubjectKind, about, whole_seconds
 from manager.networks.encryption_problems import broken_tunnel, with_encryption_problems
 from manager.networks.overlaps import with_overlaps
-from manager.queries import paths
-from manager.queries.bindings import policy_of, users_of
-from manager.queries.encryption import uses_encrypted_network
-from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind, about, whole_seconds
-from manager.queries.impairments import hang_of, reaches_nobody
-from manager.queries.ingress_network import ingress_bindings
-from manager.queries.node_addresses import data_path_of, encrypts_all, mismatch, usual_address
-from manager.queries.nodes import KEPT_RETURNS, hostname_of, is_silent, remedy_while_down, reports_engine_error
-from manager.queries.tasks import is_live
+from manager.rules import paths
+from manager.rules.bindings import policy_of, users_of
+from manager.rules.encryption import uses_encrypted_network
+from manager.rules.impairments import hang_of, reaches_nobody
+from manager.rules.ingress_network import ingress_bindings
+from manager.rules.node_addresses import data_path_of, encrypts_all, mismatch, usual_address
+from manager.rules.nodes import KEPT_RETURNS, hostname_of, is_silent, remedy_while_down, reports_engine_error
+from manager.rules.tasks import is_live
 from manager.state.store import View
 from manager.storage.paths.advice import folders_on
 from manager.storage.volumes.problems import homed_on

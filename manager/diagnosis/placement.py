@@ -5,15 +5,15 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from core.model import Node, NodeState, Service, ServiceMode, Task, TaskState
 from core.words import pluralize, shortened
+from manager.finding import Code, Finding, Severity, severity_of_wait
 from manager.orchestrator.ordered import waits_for_slot
 from manager.orchestrator.start_conditions import is_blocked
-from manager.queries.clients import is_switching
-from manager.queries.constraints import unmet_by_all
-from manager.queries.finding import Code, Finding, Severity, severity_of_wait
-from manager.queries.nodes import hostname_of, is_silent
-from manager.queries.paths import is_only_place
-from manager.queries.platforms import platform_of, platform_text
-from manager.queries.tasks import (
+from manager.rules.clients import is_switching
+from manager.rules.constraints import unmet_by_all
+from manager.rules.nodes import hostname_of, is_silent
+from manager.rules.paths import is_only_place
+from manager.rules.platforms import platform_of, platform_text
+from manager.rules.tasks import (
     example_task,
     host_of,
     is_eligible,
@@ -27,8 +27,8 @@ from manager.queries.tasks import (
     suits_images,
     was_placed,
 )
-from manager.queries.update_order import ORDERED
-from manager.queries.waits import may_still_run
+from manager.rules.update_order import ORDERED
+from manager.rules.waits import may_still_run
 from manager.scheduler.verdicts import could_replace
 from manager.state.store import View
 from manager.storage.paths.advice import access_of

@@ -10,8 +10,8 @@ from core.settings.labels import STACK
 from core.settings.routes import is_router
 from core.settings.task_limits import has_limit
 from core.units import format_size
-from manager.queries.finding import Code, Finding, Remedy, Severity
-from manager.queries.pressure import pressure_text, shortages_of
+from manager.finding import Code, Finding, Remedy, Severity
+from manager.rules.pressure import pressure_text, shortages_of
 from manager.state.store import View
 
 

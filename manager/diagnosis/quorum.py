@@ -3,11 +3,11 @@
 from collections.abc import Iterator, Sequence
 
 from core.model import Service, Task, TaskState, Volume
-from manager.queries import members
-from manager.queries.bindings import absent_volume
-from manager.queries.conditions import serving_tasks
-from manager.queries.finding import Code, Finding, Severity
-from manager.queries.tasks import label_of, replicas_of
+from manager.finding import Code, Finding, Severity
+from manager.rules import members
+from manager.rules.bindings import absent_volume
+from manager.rules.conditions import serving_tasks
+from manager.rules.tasks import label_of, replicas_of
 from manager.state.store import View
 from manager.storage.volumes import advice
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 from core.ids import IdSource
 from core.model import Node, NodeState, Task, TaskState, TaskStatus
 from manager.orchestrator.moves import move_if_needed
-from manager.queries.tasks import example_task, is_live
+from manager.rules.tasks import example_task, is_live
 from manager.scheduler import Scheduler
 from manager.state.controller_runner import Controller
 from manager.state.store import Event, EventKind, Transaction

@@ -9,8 +9,8 @@ from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, Cause, State
 from core.settings.stops import StopReason
 from manager.diagnosis.remedies import failed_at, was_ended_by_host
-from manager.queries.finding import ROLLBACK_WARNING, Code, Finding, Severity, Subject, SubjectKind, whole_seconds
-from manager.queries.releases import (
+from manager.finding import ROLLBACK_WARNING, Code, Finding, Severity, Subject, SubjectKind, whole_seconds
+from manager.rules.releases import (
     changed_services,
     expiry_of,
     first_failed_attempt,
@@ -22,8 +22,8 @@ from manager.queries.releases import (
     restore_commands,
     services_of,
 )
-from manager.queries.tasks import label_of
-from manager.queries.worse_paths import REFUSALS, describe_paths, kept_paths, unrepaired_release
+from manager.rules.tasks import label_of
+from manager.rules.worse_paths import REFUSALS, describe_paths, kept_paths, unrepaired_release
 from manager.state.store import View
 
 

@@ -24,11 +24,11 @@ from core.settings.teams import limits_of
 from core.units import format_duration, format_size
 from core.words import pluralize
 from manager.diagnosis.shares import CHECK_THE_SERVER
-from manager.queries.finding import Remedy
-from manager.queries.ingress_network import ingress_bindings
-from manager.queries.pressure import named
-from manager.queries.tasks import host_of, is_dirty, is_interrupted_server, was_evicted
-from manager.queries.teams import team_of
+from manager.finding import Remedy
+from manager.rules.ingress_network import ingress_bindings
+from manager.rules.pressure import named
+from manager.rules.tasks import host_of, is_dirty, is_interrupted_server, was_evicted
+from manager.rules.teams import team_of
 from manager.scheduler.failures import FAILURE_WINDOW
 from manager.scheduler.requirements import OVERLAY
 from manager.state.store import View

@@ -6,9 +6,9 @@ from core.model.routes import Route
 from core.model.traffic import RouteStatus
 from core.settings.labels import STACK
 from core.settings.routes import HTTPS
-from manager.queries.finding import Code, Finding, Severity
-from manager.queries.releases import releases_of
-from manager.queries.tasks import label_of
+from manager.finding import Code, Finding, Severity
+from manager.rules.releases import releases_of
+from manager.rules.tasks import label_of
 from manager.state.store import View
 
 _FEWEST_ERRORS = 5

@@ -37,17 +37,17 @@ from manager.diagnosis.nodes import subject_of_node
 from manager.diagnosis.placement import main_reason
 from manager.diagnosis.quorum import all_volumes, cost_of_loss
 from manager.diagnosis.rehearsal import Rehearsal
+from manager.finding import CLUSTER, Code, Finding, Remedy, Severity, Subject, SubjectKind, about
 from manager.images.usage import last_copies_on
-from manager.queries import members
-from manager.queries.bindings import group_bindings, policy_of, present, unbound_volumes
-from manager.queries.conditions import RUNS, condition_of
-from manager.queries.data import data_mounts, unbound_data
-from manager.queries.finding import CLUSTER, Code, Finding, Remedy, Severity, Subject, SubjectKind, about
-from manager.queries.nodes import hostname_of
-from manager.queries.pressure import is_last_choice
-from manager.queries.sidecars import is_sidecar, members_of, tasks_beside
-from manager.queries.tasks import is_live
-from manager.queries.unnamed import has_unnamed_data, unnamed_data_on
+from manager.rules import members
+from manager.rules.bindings import group_bindings, policy_of, present, unbound_volumes
+from manager.rules.conditions import RUNS, condition_of
+from manager.rules.data import data_mounts, unbound_data
+from manager.rules.nodes import hostname_of
+from manager.rules.pressure import is_last_choice
+from manager.rules.sidecars import is_sidecar, members_of, tasks_beside
+from manager.rules.tasks import is_live
+from manager.rules.unnamed import has_unnamed_data, unnamed_data_on
 from manager.state.store import Transaction, View
 from manager.storage.paths.advice import folders_on
 from manager.storage.targets import cluster_plan

@@ -17,8 +17,7 @@ from manager.diagnosis.nodes import unserved_router_ports
 from manager.diagnosis.releases import since_release, suspected_release
 from manager.diagnosis.requests import of_failing_requests, of_outlier
 from manager.diagnosis.service import of_service
-from manager.queries.conditions import RUNS, condition_of
-from manager.queries.finding import (
+from manager.finding import (
     START_TIME,
     Code,
     Finding,
@@ -30,10 +29,6 @@ from manager.queries.finding import (
     roughly,
     subject_of,
 )
-from manager.queries.nodes import hostname_of
-from manager.queries.stopped import is_stopped
-from manager.queries.tasks import is_dirty, is_live, replicas_of
-from manager.queries.teams import team_of
 from manager.routing.certificates.choice import certificate_for
 from manager.routing.certificates.findings import of_certificate
 from manager.routing.claims import RouteClaims
@@ -44,6 +39,11 @@ from manager.routing.router_keeper import MAKING_IMAGE, failed_upgrade, problem_
 from manager.routing.servers import ServiceServers
 from manager.routing.settings import outdated_routers, router_of, router_service
 from manager.routing.traffic import LONGEST_LATEST
+from manager.rules.conditions import RUNS, condition_of
+from manager.rules.nodes import hostname_of
+from manager.rules.stopped import is_stopped
+from manager.rules.tasks import is_dirty, is_live, replicas_of
+from manager.rules.teams import team_of
 from manager.state.store import View
 from manager.state.store.level import level_of
 

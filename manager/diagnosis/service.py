@@ -17,13 +17,7 @@ from manager.diagnosis.nodes import on_nodes
 from manager.diagnosis.placement import is_on_down_node, is_waiting, lost_nodes, main_reason, unplaced
 from manager.diagnosis.releases import since_release, suspected_release
 from manager.diagnosis.tasks import assigned
-from manager.images.findings import missing_copies
-from manager.networks import ambiguous_names
-from manager.orchestrator.start_conditions import has_completed
-from manager.orchestrator.update_details import REQUESTED_ROLLBACK, failure_of
-from manager.orchestrator.update_status import HALTED, ROLLING, author_of_revert, state_of
-from manager.queries.canary_steps import awaited
-from manager.queries.finding import (
+from manager.finding import (
     ROLLBACK_WARNING,
     START_TIME,
     Code,
@@ -34,12 +28,18 @@ from manager.queries.finding import (
     subject_of,
     whole_seconds,
 )
-from manager.queries.handover import active_rivals_of, common_addresses
-from manager.queries.releases import active_release, has_mark
-from manager.queries.sidecars import is_sidecar
-from manager.queries.stopped import is_stopped, start_command
-from manager.queries.tasks import counts_as_running, host_of, is_dirty, is_live, replicas_of, service_for, without_trial
-from manager.queries.waits import lost_migration, unknown_end
+from manager.images.findings import missing_copies
+from manager.networks import ambiguous_names
+from manager.orchestrator.start_conditions import has_completed
+from manager.orchestrator.update_details import REQUESTED_ROLLBACK, failure_of
+from manager.orchestrator.update_status import HALTED, ROLLING, author_of_revert, state_of
+from manager.rules.canary_steps import awaited
+from manager.rules.handover import active_rivals_of, common_addresses
+from manager.rules.releases import active_release, has_mark
+from manager.rules.sidecars import is_sidecar
+from manager.rules.stopped import is_stopped, start_command
+from manager.rules.tasks import counts_as_running, host_of, is_dirty, is_live, replicas_of, service_for, without_trial
+from manager.rules.waits import lost_migration, unknown_end
 from manager.state.store import View
 from manager.storage.volumes import findings
 from manager.storage.volumes.unnamed_findings import of_used_data

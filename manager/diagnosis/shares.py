@@ -5,9 +5,9 @@ from collections.abc import Iterator, Sequence
 from core.model import Node, NodeState, Service, Task
 from core.model.paths import NETWORK_FILESYSTEMS
 from core.model.status import ReportCode
-from manager.queries.finding import Code, Finding, Severity
-from manager.queries.mounts import mounted_by
-from manager.queries.nodes import hostname_of
+from manager.finding import Code, Finding, Severity
+from manager.rules.mounts import mounted_by
+from manager.rules.nodes import hostname_of
 from manager.state.store import View
 
 CHECK_THE_SERVER = "check that its file server runs, exports this folder, and lets the nodes connect"

@@ -10,10 +10,10 @@ from core.words import pluralize
 from manager.diagnosis.failures import failures
 from manager.diagnosis.placement import is_waiting, unplaced
 from manager.diagnosis.tasks import assigned
+from manager.finding import Code, Finding, Remedy, Severity
 from manager.orchestrator.update_status import is_forward
-from manager.queries.finding import Code, Finding, Remedy, Severity
-from manager.queries.sidecars import main_of, main_task_of, shares_of, sidecars_of, tasks_beside
-from manager.queries.tasks import is_live, is_wanted, newest
+from manager.rules.sidecars import main_of, main_task_of, shares_of, sidecars_of, tasks_beside
+from manager.rules.tasks import is_live, is_wanted, newest
 from manager.state.store import View
 
 

@@ -13,16 +13,16 @@ from manager.diagnosis.moves import stuck_successors
 from manager.diagnosis.remedies import has_failed, has_succeeded, reason_of, was_stopped_by_engine
 from manager.diagnosis.service import has_recovered, of_service
 from manager.diagnosis.sidecars import in_run_of_main
+from manager.finding import ADVISORIES, Finding
 from manager.orchestrator.restart import is_filled
 from manager.orchestrator.update_status import failure_message, state_of
-from manager.queries.canary_steps import awaited
-from manager.queries.conditions import RUNS, condition_of
-from manager.queries.finding import ADVISORIES, Finding
-from manager.queries.members import quorum_of
-from manager.queries.nodes import must_leave
-from manager.queries.sidecars import main_of
-from manager.queries.stopped import is_stopped
-from manager.queries.tasks import (
+from manager.rules.canary_steps import awaited
+from manager.rules.conditions import RUNS, condition_of
+from manager.rules.members import quorum_of
+from manager.rules.nodes import must_leave
+from manager.rules.sidecars import main_of
+from manager.rules.stopped import is_stopped
+from manager.rules.tasks import (
     ended_by_itself,
     in_order,
     is_dead,
@@ -34,8 +34,8 @@ from manager.queries.tasks import (
     newest,
     replicas_of,
 )
-from manager.queries.update_order import goes_on_without
-from manager.queries.waits import may_still_run, runs_to_its_end
+from manager.rules.update_order import goes_on_without
+from manager.rules.waits import may_still_run, runs_to_its_end
 from manager.state.store import View
 
 _EXITED_WITH_0 = "the command exited with 0; to run it as a job, use --mode replicated-job"

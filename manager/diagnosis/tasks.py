@@ -14,7 +14,7 @@ from manager.diagnosis.moves import moves, time_left
 from manager.diagnosis.placement import is_on_down_node, is_prepared_beside, is_waiting, main_reason
 from manager.diagnosis.remedies import has_failed, reason_of, remedy
 from manager.diagnosis.shares import CHECK_THE_SERVER, shares_of
-from manager.queries.finding import (
+from manager.finding import (
     Code,
     Finding,
     Severity,
@@ -24,9 +24,9 @@ from manager.queries.finding import (
     severity_of_wait,
     whole_seconds,
 )
-from manager.queries.last_servers import last_servers, may_need
-from manager.queries.nodes import is_silent
-from manager.queries.tasks import is_live, label_of
+from manager.rules.last_servers import last_servers, may_need
+from manager.rules.nodes import is_silent
+from manager.rules.tasks import is_live, label_of
 from manager.state.store import View
 from manager.storage.volumes import findings
 

@@ -6,9 +6,9 @@ from functools import lru_cache
 from core.codec import encode, pack_tasks
 from core.model import Secret, SecretOrConfig, SecretOrConfigKey, Task, TaskState
 from core.model.secrets_and_configs import key_of, references_of, with_labels
-from manager.queries.clients import drain_timeout_of
-from manager.queries.logins import with_current_login
-from manager.queries.teams import confined
+from manager.rules.clients import drain_timeout_of
+from manager.rules.logins import with_current_login
+from manager.rules.teams import confined
 from manager.state.store import View
 from proto import dispatcher_pb2 as pb
 

@@ -11,7 +11,7 @@ from weakref import WeakSet
 from core.clock import SECOND
 from core.levels import LEVEL_0_7
 from manager.dispatcher.feed import Feed, Session, Term
-from manager.queries.cluster_time import cluster_time
+from manager.rules.cluster_time import cluster_time
 from manager.state.store.level import level_of
 from proto import dispatcher_pb2 as pb
 

@@ -20,7 +20,7 @@ from manager.dispatcher.liveness import Liveness
 from manager.dispatcher.nodes import Machine
 from manager.dispatcher.session import AgentSession
 from manager.dispatcher.writes import NodeWriter
-from manager.queries.nodes import hostname_of
+from manager.rules.nodes import hostname_of
 from manager.state.store import View
 from manager.state.store.level import level_of
 

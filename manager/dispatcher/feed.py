@@ -7,7 +7,7 @@ from typing import Any, Protocol
 from core.clock import Clock
 from core.errors import PyswarmError
 from core.model import Node, Task
-from manager.queries.cluster_time import cluster_time
+from manager.rules.cluster_time import cluster_time
 from manager.state.store import Commit, Store, Transaction, View
 from proto import dispatcher_pb2 as pb
 

@@ -29,7 +29,7 @@ from manager.dispatcher.session import AgentSession
 from manager.dispatcher.task_feed import TaskFeed
 from manager.dispatcher.wake_queue import WakeQueue
 from manager.dispatcher.writes import OBJECT_SIZE, Decide, NodeWriter, ReportWriter, WriteQueue
-from manager.queries.cluster_time import cluster_time
+from manager.rules.cluster_time import cluster_time
 from manager.state.replicator import Replicator
 from manager.state.store import Commit, Event, EventKind, Store, Transaction
 from proto import dispatcher_pb2 as pb

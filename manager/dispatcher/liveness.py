@@ -11,7 +11,7 @@ from core.model import NodeState
 from core.timing import ClusterTiming
 from manager.dispatcher import nodes
 from manager.dispatcher.writes import WriteQueue
-from manager.queries.cluster_time import cluster_time
+from manager.rules.cluster_time import cluster_time
 from manager.state.store import Transaction
 
 _FEW_SHARE = 10

@@ -15,8 +15,8 @@ from core.model import Availability, Node, NodeDescription, NodeState, NodeStatu
 from core.model.node_addresses import AddressKind, kind_of
 from core.text import has_control_characters
 from manager.orchestrator.moves import PROBATION
-from manager.queries.members import quorum_of
-from manager.queries.nodes import KEPT_RETURNS
+from manager.rules.members import quorum_of
+from manager.rules.nodes import KEPT_RETURNS
 from manager.state.store import Transaction, View
 from manager.state.store.level import level_of
 from proto import dispatcher_pb2 as pb

@@ -5,8 +5,8 @@ from dataclasses import replace
 
 from core.clock import SECOND
 from core.model import AttachedContainer, Node, NodeState, Task, TaskState
-from manager.queries.bindings import must_be_replaced
-from manager.queries.cluster_time import deletion_time
+from manager.rules.bindings import must_be_replaced
+from manager.rules.cluster_time import deletion_time
 from manager.state.store import Event, EventKind, Transaction
 from manager.state.worklist import Timers
 

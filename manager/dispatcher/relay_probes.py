@@ -10,8 +10,8 @@ from functools import partial
 from core.errors import Unavailable
 from core.model import Node
 from core.transport.relay_port import relay_responds
-from manager.queries.last_servers import may_extend_grace
-from manager.queries.nodes import is_silent
+from manager.rules.last_servers import may_extend_grace
+from manager.rules.nodes import is_silent
 from manager.state.replicator import Replicator
 from manager.state.store import Transaction, View
 

@@ -5,8 +5,8 @@ from dataclasses import replace
 
 from core.clock import SECOND
 from core.model import Availability, Cluster, Node, Silence
-from manager.queries.last_servers import has_extended_grace
-from manager.queries.nodes import end_of_silence, is_silent
+from manager.rules.last_servers import has_extended_grace
+from manager.rules.nodes import end_of_silence, is_silent
 from manager.state.store import Event, Transaction, View
 from manager.state.worklist import Timers
 

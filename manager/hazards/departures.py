@@ -8,14 +8,14 @@ from typing import NamedTuple
 from core.model import Availability, Node, NodeState, RestartCondition, Service, Task, UpdateConfig
 from core.settings.routes import is_router
 from core.settings.stops import StopReason
-from manager.queries.bindings import group_bindings, moves_on_drain
-from manager.queries.conditions import serving_tasks
-from manager.queries.nodes import must_leave
-from manager.queries.paths import is_only_place
-from manager.queries.sidecars import tasks_beside
-from manager.queries.tasks import in_order, is_live
-from manager.queries.update_order import is_safe, moves_start_first
-from manager.queries.waits import restart_condition
+from manager.rules.bindings import group_bindings, moves_on_drain
+from manager.rules.conditions import serving_tasks
+from manager.rules.nodes import must_leave
+from manager.rules.paths import is_only_place
+from manager.rules.sidecars import tasks_beside
+from manager.rules.tasks import in_order, is_live
+from manager.rules.update_order import is_safe, moves_start_first
+from manager.rules.waits import restart_condition
 from manager.scheduler.dry_run import Demand, DryRun
 from manager.scheduler.requirements import current_requirements
 from manager.scheduler.sidecars import joint_requirements

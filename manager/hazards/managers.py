@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from core.model import Availability, NodeState, Role, Volume, VolumeAction
 from core.settings.hazards import HazardCode
 from manager.hazards.proposal import Hazard, Proposal, listed
-from manager.queries.bindings import claimants, moves_on_drain
-from manager.queries.tasks import is_live
+from manager.rules.bindings import claimants, moves_on_drain
+from manager.rules.tasks import is_live
 from manager.state.store import View
 from manager.storage.volumes.problems import homed_on
 

@@ -6,8 +6,8 @@ from core.model import Service, TaskState
 from core.settings.hazards import HazardCode
 from manager.hazards.proposal import Hazard, Proposal, services_named
 from manager.orchestrator.start_conditions import has_completed
-from manager.queries.releases import active_release, has_mark, restore_commands, services_of
-from manager.queries.tasks import is_live
+from manager.rules.releases import active_release, has_mark, restore_commands, services_of
+from manager.rules.tasks import is_live
 from manager.state.store import View
 
 

@@ -11,12 +11,12 @@ from manager.hazards.departures import Departure, Fate, departures
 from manager.hazards.proposal import Hazard, Proposal, for_services, listed
 from manager.hazards.services import unmet_constraints
 from manager.images.usage import last_copies_on
-from manager.queries import members
-from manager.queries.bindings import moves_on_drain, policy_of, users_of
-from manager.queries.data import unbound_data
-from manager.queries.nodes import hostname_of, is_silent
-from manager.queries.paths import is_only_place
-from manager.queries.tasks import holds_slot, is_live
+from manager.rules import members
+from manager.rules.bindings import moves_on_drain, policy_of, users_of
+from manager.rules.data import unbound_data
+from manager.rules.nodes import hostname_of, is_silent
+from manager.rules.paths import is_only_place
+from manager.rules.tasks import holds_slot, is_live
 from manager.state.store import View
 from manager.storage.paths import advice
 from manager.storage.volumes.problems import homed_on

@@ -11,8 +11,8 @@ from core.units import format_duration
 from manager.hazards.departures import reasons_to_leave
 from manager.hazards.proposal import Hazard, Proposal, service_changes
 from manager.hazards.services import restarted_services
-from manager.queries import members
-from manager.queries.conditions import serving_tasks
+from manager.rules import members
+from manager.rules.conditions import serving_tasks
 from manager.state.store import View
 
 _FORCE = "Wait until `pyswarm explain` shows the other members healthy, or add --force to `pyswarm node update`"

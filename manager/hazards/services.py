@@ -13,14 +13,14 @@ from core.settings.stops import StopReason
 from core.settings.volumes import PLACEMENT, Policy
 from core.words import shortened
 from manager.hazards.proposal import Hazard, Proposal, for_services, listed, promotions, service_changes, services_named
-from manager.queries.bindings import has_order_start_first, size_of, users_of
-from manager.queries.conditions import RUNS, condition_of
-from manager.queries.data import DataMount, abandoned_volumes, data_mounts, unbound_data, written_data
-from manager.queries.nodes import hostname_of
-from manager.queries.sidecars import is_sidecar, main_of, members_of
-from manager.queries.tasks import may_have, replaces_tasks, satisfies
-from manager.queries.unnamed import has_unnamed_data
-from manager.queries.update_order import has_local_data, starts_first
+from manager.rules.bindings import has_order_start_first, size_of, users_of
+from manager.rules.conditions import RUNS, condition_of
+from manager.rules.data import DataMount, abandoned_volumes, data_mounts, unbound_data, written_data
+from manager.rules.nodes import hostname_of
+from manager.rules.sidecars import is_sidecar, main_of, members_of
+from manager.rules.tasks import may_have, replaces_tasks, satisfies
+from manager.rules.unnamed import has_unnamed_data
+from manager.rules.update_order import has_local_data, starts_first
 from manager.state.store import View
 from manager.stops.gate import why_must_stay
 from manager.stops.guards import Awaited

@@ -8,8 +8,8 @@ from core.settings.hazards import SHARE_DATA, HazardCode, on_foreign_volume
 from core.settings.labels import STACK
 from core.settings.releases import State
 from manager.hazards.proposal import Hazard, Proposal, service_changes
-from manager.queries.data import written_data
-from manager.queries.releases import releases_of, services_of
+from manager.rules.data import written_data
+from manager.rules.releases import releases_of, services_of
 from manager.state.store import View
 
 

@@ -11,11 +11,11 @@ from core.settings.service import settings_of
 from manager.hazards.departures import reasons_to_leave
 from manager.hazards.proposal import Hazard, Proposal, promotions, service_changes, services_named
 from manager.hazards.services import mount_targets, restarted_services, running_tasks
-from manager.queries.nodes import hostname_of, level_of_node
-from manager.queries.sidecars import is_sidecar, tasks_beside
-from manager.queries.tasks import replicas_of, satisfies
-from manager.queries.unnamed import UnnamedData, is_hidden_by, passes_to, used_data_of
-from manager.queries.update_order import starts_first
+from manager.rules.nodes import hostname_of, level_of_node
+from manager.rules.sidecars import is_sidecar, tasks_beside
+from manager.rules.tasks import replicas_of, satisfies
+from manager.rules.unnamed import UnnamedData, is_hidden_by, passes_to, used_data_of
+from manager.rules.update_order import starts_first
 from manager.state.store import View
 from manager.state.store.level import level_of
 

@@ -9,11 +9,11 @@ from core.settings.hazards import HazardCode
 from core.settings.volumes import BACKUP, Policy, Sharing, settings_of
 from manager.hazards.proposal import Hazard, Proposal, service_changes
 from manager.orchestrator.start_conditions import has_completed
-from manager.queries.bindings import default_policy, policy_of, present, size_of, slots_using, users_of
-from manager.queries.data import DataMount, written_with
-from manager.queries.mounts import mounted_by
-from manager.queries.nodes import hostname_of
-from manager.queries.tasks import is_live
+from manager.rules.bindings import default_policy, policy_of, present, size_of, slots_using, users_of
+from manager.rules.data import DataMount, written_with
+from manager.rules.mounts import mounted_by
+from manager.rules.nodes import hostname_of
+from manager.rules.tasks import is_live
 from manager.state.store import View
 from manager.storage.volumes import advice, partners
 

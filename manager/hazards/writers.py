@@ -13,10 +13,10 @@ from core.settings.volumes import Sharing, settings_of
 from manager.hazards.databases import holds_database
 from manager.hazards.proposal import Hazard, Proposal, service_changes
 from manager.hazards.stacks import left_over
-from manager.queries.bindings import size_of, tasks_using, users_of
-from manager.queries.data import DataMount, data_mounts, written_data
-from manager.queries.mounts import mounted_by
-from manager.queries.tasks import is_live
+from manager.rules.bindings import size_of, tasks_using, users_of
+from manager.rules.data import DataMount, data_mounts, written_data
+from manager.rules.mounts import mounted_by
+from manager.rules.tasks import is_live
 from manager.state.store import View
 
 

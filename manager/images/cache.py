@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from core.docker.image_cache import ACCESS, ON, ORIGIN, PUBLIC, cache_name, origin_of
 from core.model import Cluster, Image, Node, TaskSpec
-from manager.queries.platforms import normal_platform
+from manager.rules.platforms import normal_platform
 from manager.state.store import Event, Transaction, View
 
 MAX_CREDENTIALS = 100

@@ -6,9 +6,9 @@ from enum import StrEnum
 from core.docker.images import HAPROXY_VERSION, engine_name, images_of, reference_of
 from core.model import Image, ImageHolder, Service, Task, TaskState
 from core.words import pluralize
+from manager.finding import Code, Finding, Severity, Subject, SubjectKind
 from manager.images.holders import FIRST_COPIES, copies_of, copying, is_up, wanted_copies
-from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind
-from manager.queries.nodes import hostname_of
+from manager.rules.nodes import hostname_of
 from manager.state.store import View
 
 

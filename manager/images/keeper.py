@@ -10,8 +10,8 @@ from core.model import Image, Node, Release
 from manager.images.catalog import prune_images
 from manager.images.holders import is_candidate, is_up, lacking_holders, late_times, next_holders
 from manager.images.usage import abandoned_names, last_upload, users_by_image
-from manager.queries.cluster_time import deletion_time
-from manager.queries.releases import services_of
+from manager.rules.cluster_time import deletion_time
+from manager.rules.releases import services_of
 from manager.state.store import Event, EventKind, Transaction
 from manager.state.worklist import Worklist
 

@@ -27,7 +27,7 @@ from manager.images.catalog import MAX_IMAGES
 from manager.images.holders import is_up
 from manager.images.orders import order_for, with_status
 from manager.images.usage import needed_in_engines
-from manager.queries.logins import with_current_login
+from manager.rules.logins import with_current_login
 from manager.state.store import Event, View
 from manager.storage.feed import MAX_ERROR
 from proto import model_pb2

@@ -28,9 +28,9 @@ from core.settings.releases import ACTIVE, Action, State
 from manager.images.cache import cached_for
 from manager.images.holders import has_last_copy, held_since
 from manager.orchestrator.update_status import is_unfinished
-from manager.queries.cluster_time import deletion_time
-from manager.queries.releases import kept_specs, last_change, pins, releases_of, unpacked
-from manager.queries.tasks import is_dead
+from manager.rules.cluster_time import deletion_time
+from manager.rules.releases import kept_specs, last_change, pins, releases_of, unpacked
+from manager.rules.tasks import is_dead
 from manager.state.store import View
 
 _REFERENCE = re.compile(re.escape(CLUSTER_REGISTRY).encode() + rb"/[\w./:-]{1,1024}@sha256:[0-9a-f]{64}", re.IGNORECASE)

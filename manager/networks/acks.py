@@ -13,8 +13,8 @@ from core.clock import MILLISECOND, SECOND
 from core.logs import logger
 from core.model import Task
 from manager.dispatcher.feed import Term, Timer
-from manager.queries.clients import drain_timeout_of
-from manager.queries.nodes import is_lost, is_silent
+from manager.rules.clients import drain_timeout_of
+from manager.rules.nodes import is_lost, is_silent
 from manager.state.store import Commit
 
 GRACE = 20 * MILLISECOND

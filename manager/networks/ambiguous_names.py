@@ -8,7 +8,7 @@ from core.model import NetworkReference, Service, ServiceSpec
 from core.settings.labels import STACK
 from core.settings.teams import is_own
 from core.words import pluralize, shortened
-from manager.queries.teams import shared_networks, team_of
+from manager.rules.teams import shared_networks, team_of
 from manager.state.store import View
 
 _MAX_WARNINGS = 5

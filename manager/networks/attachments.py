@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from core.errors import FailedPrecondition, PermissionDenied
 from core.model import AttachedContainer, Network, Node
 from core.settings.network_options import is_encrypted
-from manager.queries.encryption import encryption_problem
+from manager.rules.encryption import encryption_problem
 from manager.state.store import Transaction, View, lookup
 
 

@@ -10,8 +10,8 @@ from core.model.tunnels import Conversion, ConversionStage
 from core.settings.network_options import ENCRYPTED
 from core.words import shortened
 from manager.networks.network_state import FEATURE
-from manager.queries.encryption import conversion_stage, encryption_problem, is_convertible
-from manager.queries.nodes import hostname_of
+from manager.rules.encryption import conversion_stage, encryption_problem, is_convertible
+from manager.rules.nodes import hostname_of
 from manager.state.store import Transaction, View
 from manager.state.store.level import level_of
 

@@ -14,8 +14,8 @@ from manager.dispatcher.feed import Term, Timer
 from manager.networks.conversion import advance, give_up
 from manager.networks.encryption_problems import failed_handshakes
 from manager.networks.network_state import NetworkTable
-from manager.queries.encryption import conversion_stage
-from manager.queries.nodes import hostname_of, is_lost
+from manager.rules.encryption import conversion_stage
+from manager.rules.nodes import hostname_of, is_lost
 from manager.state.store import Transaction
 
 PERIOD = 0.5

@@ -7,8 +7,8 @@ from core.model import Node, NodeState
 from core.model.tunnels import tunnel_remedy
 from core.settings.network_options import is_encrypted
 from core.words import shortened
-from manager.queries.encryption import encryption_problem
-from manager.queries.nodes import hostname_of
+from manager.rules.encryption import encryption_problem
+from manager.rules.nodes import hostname_of
 from manager.state.store import View
 
 _LONGEST_LIST = 200

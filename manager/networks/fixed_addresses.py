@@ -5,7 +5,7 @@ from ipaddress import IPv4Address, IPv4Network
 
 from core.errors import InvalidArgument
 from core.model import Network, NetworkAddress, ServiceSpec
-from manager.queries.tasks import is_live
+from manager.rules.tasks import is_live
 from manager.state.store import View
 
 

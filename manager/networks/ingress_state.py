@@ -25,8 +25,8 @@ from core.settings.proxy_protocol import proxy_versions, router_proxy_port
 from core.settings.routes import is_router
 from core.transport.port_table import Ports, PortTable, item_of
 from manager.networks.change_log import Log
-from manager.queries.clients import is_reachable, may_get_clients, with_affected_tasks
-from manager.queries.handover import active_ports
+from manager.rules.clients import is_reachable, may_get_clients, with_affected_tasks
+from manager.rules.handover import active_ports
 from manager.state.store import Event, EventKind, View
 from proto import dispatcher_pb2 as pb
 

@@ -33,7 +33,7 @@ from core.settings.task_template import hostname_of
 from core.settings.teams import stack_of
 from core.settings.zones import zone_of
 from manager.allocator.hostnames import SHORT_ID
-from manager.queries.encryption import can_encrypt, is_converting
+from manager.rules.encryption import can_encrypt, is_converting
 from manager.state.store import View
 
 _REACH = 2

@@ -37,7 +37,7 @@ from manager.networks.network_entries import (
     tunnel_of,
 )
 from manager.networks.network_log import NetworkLog
-from manager.queries.clients import (
+from manager.rules.clients import (
     has_given_up_clients,
     is_reachable,
     may_get_clients,
@@ -45,8 +45,8 @@ from manager.queries.clients import (
     with_affected_tasks,
     with_withdrawals,
 )
-from manager.queries.encryption import can_encrypt, conversion_stage, is_converting
-from manager.queries.teams import shared_networks
+from manager.rules.encryption import can_encrypt, conversion_stage, is_converting
+from manager.rules.teams import shared_networks
 from manager.state.store import Event, EventKind, View
 
 FEATURE = "overlay"

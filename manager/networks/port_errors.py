@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from core.model import Node, NodeState, Service
-from manager.queries.ingress_network import ingress_bindings
+from manager.rules.ingress_network import ingress_bindings
 from manager.state.store import Commit, EventKind, Store
 
 

@@ -5,8 +5,8 @@ Otherwise a new task would take clients from tasks that work, and fail their req
 
 from core.model import Task, TaskState
 from manager.dispatcher.feed import Term
-from manager.queries.last_servers import last_servers, may_need
-from manager.queries.nodes import is_lost, is_silent
+from manager.rules.last_servers import last_servers, may_need
+from manager.rules.nodes import is_lost, is_silent
 from manager.state.store import Commit
 
 

@@ -9,12 +9,12 @@ from core.model import Availability, HostPath, Node, NodeState, Release, Service
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, State
 from core.settings.routes import ROUTER_NAME
-from manager.queries.finding import CLUSTER, ROLLBACK_WARNING, Code, Finding, Severity, Subject, SubjectKind
-from manager.queries.impairments import hang_of
-from manager.queries.nodes import hostname_of
-from manager.queries.pressure import shortages_of
-from manager.queries.releases import newest_release
-from manager.queries.tasks import is_dead
+from manager.finding import CLUSTER, ROLLBACK_WARNING, Code, Finding, Severity, Subject, SubjectKind
+from manager.rules.impairments import hang_of
+from manager.rules.nodes import hostname_of
+from manager.rules.pressure import shortages_of
+from manager.rules.releases import newest_release
+from manager.rules.tasks import is_dead
 from manager.state.store import View
 
 _URGENT_WARNINGS = (

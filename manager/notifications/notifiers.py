@@ -11,9 +11,9 @@ from core.model import Alert, Notification, Notifier, NotifierSpec, Team
 from core.settings.volumes import is_name
 from core.text import has_control_characters
 from core.words import pluralize
+from manager.finding import Code, Finding, Severity, Subject, SubjectKind
 from manager.notifications import texts
 from manager.notifications.causes import Problem
-from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind
 from manager.state.store import Transaction, View
 from manager.state.store.level import level_of
 

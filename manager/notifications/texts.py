@@ -8,9 +8,9 @@ from core.model import Alert, Notification, ServiceSpec
 from core.settings.labels import STACK
 from core.text import printable
 from core.words import shortened
+from manager.finding import Finding, Severity, SubjectKind
 from manager.notifications.causes import Problem
-from manager.queries.finding import Finding, Severity, SubjectKind
-from manager.queries.nodes import hostname_of
+from manager.rules.nodes import hostname_of
 from manager.state.store import View
 from manager.storage.volumes.advice import age_of
 

@@ -9,13 +9,13 @@ from functools import cache, partial
 
 from core.levels import LEVEL_0_5
 from core.model import Node, NodeState, Task, TaskState
-from manager.queries.conditions import serves
-from manager.queries.impairments import impairment_of, reaches_nobody
-from manager.queries.last_servers import is_avoided
-from manager.queries.nodes import node_changed
-from manager.queries.sidecars import main_task_of
-from manager.queries.tasks import is_live
-from manager.queries.update_order import has_local_data
+from manager.rules.conditions import serves
+from manager.rules.impairments import impairment_of, reaches_nobody
+from manager.rules.last_servers import is_avoided
+from manager.rules.nodes import node_changed
+from manager.rules.sidecars import main_task_of
+from manager.rules.tasks import is_live
+from manager.rules.update_order import has_local_data
 from manager.state.store import Event, Transaction, View
 from manager.state.store.level import level_of
 from manager.state.worklist import Worklist

@@ -8,10 +8,10 @@ from core.model import Node, Resources, ServiceMode, Task, TaskState, Team
 from core.settings.stops import StopReason
 from manager.orchestrator.moves import move
 from manager.orchestrator.retries import is_stuck
-from manager.queries.encryption import can_encrypt, uses_encrypted_network
-from manager.queries.nodes import is_usable
-from manager.queries.sidecars import main_task_of
-from manager.queries.tasks import (
+from manager.rules.encryption import can_encrypt, uses_encrypted_network
+from manager.rules.nodes import is_usable
+from manager.rules.sidecars import main_task_of
+from manager.rules.tasks import (
     in_order,
     is_live,
     reserved_units,

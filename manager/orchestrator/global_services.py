@@ -6,11 +6,11 @@ from core.ids import IdSource
 from core.model import HostPath, Node, Service, ServiceMode, Task, TaskState, Team
 from core.settings.stops import StopReason
 from manager.orchestrator.restart import gets_tasks, may_replace, restart
-from manager.queries.logins import login_changed
-from manager.queries.nodes import node_changed
-from manager.queries.paths import admits_all, changed_paths, is_checked, users_of, uses_of
-from manager.queries.sidecars import is_sidecar, main_of
-from manager.queries.tasks import (
+from manager.rules.logins import login_changed
+from manager.rules.nodes import node_changed
+from manager.rules.paths import admits_all, changed_paths, is_checked, users_of, uses_of
+from manager.rules.sidecars import is_sidecar, main_of
+from manager.rules.tasks import (
     in_order,
     is_dead,
     is_dirty,
@@ -23,7 +23,7 @@ from manager.queries.tasks import (
     successor,
     suits_group,
 )
-from manager.queries.teams import is_open_to
+from manager.rules.teams import is_open_to
 from manager.state.store import Event, EventKind, Transaction
 from manager.state.worklist import Timers, Worklist
 from manager.stops.gate import reason_to_vacate, stop

@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 from core.model import Node, Service
 from core.settings.zones import zone_of
-from manager.queries.constraints import label_of
-from manager.queries.tasks import in_order, is_live, may_have
+from manager.rules.constraints import label_of
+from manager.rules.tasks import in_order, is_live, may_have
 from manager.scheduler.spread import labels_of
 from manager.state.store import Slot, View
 

@@ -13,10 +13,10 @@ from core.model import Service, Task, TaskState, UpdateOrder
 from core.settings.stops import StopReason
 from core.timing import LONGEST_NODE_WAIT
 from manager.orchestrator.restart import is_filled, replace_task
-from manager.queries.conditions import RUNS, condition_of, group_serves
-from manager.queries.nodes import is_silent
-from manager.queries.sidecars import main_task_of
-from manager.queries.tasks import (
+from manager.rules.conditions import RUNS, condition_of, group_serves
+from manager.rules.nodes import is_silent
+from manager.rules.sidecars import main_task_of
+from manager.rules.tasks import (
     awaits_stop_of,
     holds_slot,
     in_order,
@@ -29,8 +29,8 @@ from manager.queries.tasks import (
     service_for,
     successor,
 )
-from manager.queries.unnamed import has_unnamed_data
-from manager.queries.update_order import is_safe, may_run_twice, moves_start_first, planned_order
+from manager.rules.unnamed import has_unnamed_data
+from manager.rules.update_order import is_safe, may_run_twice, moves_start_first, planned_order
 from manager.state.store import Event, Transaction, View
 from manager.state.worklist import Timers, Worklist
 from manager.stops.gate import reason_to_leave, reason_to_vacate, stop

@@ -9,9 +9,9 @@ from dataclasses import replace
 
 from core.ids import IdSource
 from core.model import Service, Task, TaskState, TaskStatus
-from manager.queries.tasks import is_dirty, is_live, is_wanted, new_task
-from manager.queries.update_order import is_ordered
-from manager.queries.waits import may_still_run
+from manager.rules.tasks import is_dirty, is_live, is_wanted, new_task
+from manager.rules.update_order import is_ordered
+from manager.rules.waits import may_still_run
 from manager.state.store import Transaction, View
 
 _WAITING = "waiting for the previous slot"

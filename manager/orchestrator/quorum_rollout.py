@@ -3,9 +3,9 @@
 from core.model import Service, Task, UpdateConfig
 from manager.orchestrator.rollout import Rollout, SlotCheck
 from manager.orchestrator.slot_states import Phase, SlotState, Trait
-from manager.queries import members
-from manager.queries.conditions import MAY_SERVE, condition_of
-from manager.queries.tasks import holds_slot
+from manager.rules import members
+from manager.rules.conditions import MAY_SERVE, condition_of
+from manager.rules.tasks import holds_slot
 from manager.state.store import Slot, Transaction, View
 
 

@@ -7,8 +7,8 @@ from core.model import Cluster, Node, Service, Task, TaskState
 from core.settings.stops import StopReason
 from manager.orchestrator.restart import policy_of
 from manager.orchestrator.update_status import is_unfinished
-from manager.queries.releases import failed_task_id
-from manager.queries.tasks import in_order, is_dead, is_wanted
+from manager.rules.releases import failed_task_id
+from manager.rules.tasks import in_order, is_dead, is_wanted
 from manager.state.store import Event, EventKind, Transaction, slot_of
 from manager.state.worklist import Worklist
 from manager.stops.gate import stop

@@ -16,15 +16,15 @@ from core.settings.stops import StopReason
 from core.units import format_duration
 from manager.orchestrator.layout import Layout, Loads
 from manager.orchestrator.update_status import is_unfinished
-from manager.queries.bindings import group_bindings
-from manager.queries.conditions import group_serves
-from manager.queries.data import unbound_data
-from manager.queries.images import last_fetch
-from manager.queries.nodes import hostname_of, node_changed
-from manager.queries.pressure import is_last_choice
-from manager.queries.sidecars import main_task_of, members_of, tasks_beside
-from manager.queries.tasks import ended_by_itself, example_task, holds_slot, in_order, is_unplaceable, new_task
-from manager.queries.unnamed import has_unnamed_data
+from manager.rules.bindings import group_bindings
+from manager.rules.conditions import group_serves
+from manager.rules.data import unbound_data
+from manager.rules.images import last_fetch
+from manager.rules.nodes import hostname_of, node_changed
+from manager.rules.pressure import is_last_choice
+from manager.rules.sidecars import main_task_of, members_of, tasks_beside
+from manager.rules.tasks import ended_by_itself, example_task, holds_slot, in_order, is_unplaceable, new_task
+from manager.rules.unnamed import has_unnamed_data
 from manager.scheduler.dry_run import Demand, why_no_node
 from manager.scheduler.requirements import current_requirements
 from manager.scheduler.verdicts import objections_on

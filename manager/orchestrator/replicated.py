@@ -12,14 +12,14 @@ from core.settings.stops import StopReason
 from manager.orchestrator.moves import move_if_needed
 from manager.orchestrator.ordered import advance, in_turn, waits_for_slot
 from manager.orchestrator.restart import is_filled, restart
-from manager.queries.bindings import can_bind, has_slot_volumes, own_slots
-from manager.queries.clients import has_switched, is_switched, is_switching, pool_move_of
-from manager.queries.conditions import Condition, condition_of
-from manager.queries.logins import login_changed
-from manager.queries.nodes import must_leave, node_changed
-from manager.queries.sidecars import is_sidecar, members_of
-from manager.queries.stopped import ended_with_service
-from manager.queries.tasks import (
+from manager.rules.bindings import can_bind, has_slot_volumes, own_slots
+from manager.rules.clients import has_switched, is_switched, is_switching, pool_move_of
+from manager.rules.conditions import Condition, condition_of
+from manager.rules.logins import login_changed
+from manager.rules.nodes import must_leave, node_changed
+from manager.rules.sidecars import is_sidecar, members_of
+from manager.rules.stopped import ended_with_service
+from manager.rules.tasks import (
     in_order,
     is_dead,
     is_live,
@@ -30,7 +30,7 @@ from manager.queries.tasks import (
     was_autoscaled,
     without_trial,
 )
-from manager.queries.update_order import is_ordered
+from manager.rules.update_order import is_ordered
 from manager.state.store import Event, EventKind, Transaction, View
 from manager.state.worklist import Timers, Worklist
 from manager.stops.gate import stop

@@ -14,10 +14,10 @@ from core.settings.defaults import grace_period
 from core.settings.stops import StopReason
 from core.timing import RESTART_DELAY
 from manager.orchestrator.retries import backoff_end, is_excused
-from manager.queries.clients import drain_timeout_of
-from manager.queries.nodes import is_lost
-from manager.queries.stopped import ended_with_service
-from manager.queries.tasks import (
+from manager.rules.clients import drain_timeout_of
+from manager.rules.nodes import is_lost
+from manager.rules.stopped import ended_with_service
+from manager.rules.tasks import (
     ended_by_itself,
     holds_slot,
     in_order,
@@ -30,7 +30,7 @@ from manager.queries.tasks import (
     service_for,
     successor,
 )
-from manager.queries.waits import is_migration, may_still_run, runs_to_its_end
+from manager.rules.waits import is_migration, may_still_run, runs_to_its_end
 from manager.state.store import PENDING, Transaction, View
 from manager.stops.gate import stop
 from manager.stops.guards import Wait

@@ -10,14 +10,14 @@ from core.clock import SECOND
 from core.levels import LEVEL_0_5
 from core.model import FailureStreak, RestartCondition, RestartPolicy, Service, Shortage, Task, TaskState
 from core.settings.labels import STACK
-from manager.queries.impairments import hang_of
-from manager.queries.paths import is_only_place
-from manager.queries.pressure import never_started, shortages_of
-from manager.queries.releases import active_release
-from manager.queries.tasks import END_OF_STREAK, is_wanted, may_have, run_time, service_for, was_rejected
-from manager.queries.unnamed import has_unnamed_data
-from manager.queries.update_order import has_local_data, may_run_twice
-from manager.queries.waits import is_irreplaceable
+from manager.rules.impairments import hang_of
+from manager.rules.paths import is_only_place
+from manager.rules.pressure import never_started, shortages_of
+from manager.rules.releases import active_release
+from manager.rules.tasks import END_OF_STREAK, is_wanted, may_have, run_time, service_for, was_rejected
+from manager.rules.unnamed import has_unnamed_data
+from manager.rules.update_order import has_local_data, may_run_twice
+from manager.rules.waits import is_irreplaceable
 from manager.scheduler.verdicts import objections_on
 from manager.state.store import PENDING, View
 from manager.state.store.level import level_of

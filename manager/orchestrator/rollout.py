@@ -29,12 +29,12 @@ from manager.orchestrator.retries import backoff_end, is_excused
 from manager.orchestrator.slot_states import Phase, SlotState, SlotTable, Trait
 from manager.orchestrator.update_details import early_end, task_problem
 from manager.orchestrator.update_status import state_of
-from manager.queries.bindings import bindings_of
-from manager.queries.conditions import group_serves
-from manager.queries.nodes import is_usable, must_leave
-from manager.queries.releases import is_timed_by_release
-from manager.queries.sidecars import tasks_beside
-from manager.queries.tasks import (
+from manager.rules.bindings import bindings_of
+from manager.rules.conditions import group_serves
+from manager.rules.nodes import is_usable, must_leave
+from manager.rules.releases import is_timed_by_release
+from manager.rules.sidecars import tasks_beside
+from manager.rules.tasks import (
     awaits_stop_of,
     ended_by_itself,
     holds_slot,
@@ -49,9 +49,9 @@ from manager.queries.tasks import (
     suits_group,
     was_placed,
 )
-from manager.queries.transfers import last_wait_for_data
-from manager.queries.update_order import goes_on_without
-from manager.queries.waits import is_awaited_to_complete, may_still_run
+from manager.rules.transfers import last_wait_for_data
+from manager.rules.update_order import goes_on_without
+from manager.rules.waits import is_awaited_to_complete, may_still_run
 from manager.scheduler.verdicts import could_replace
 from manager.state.store import Slot, Transaction, View
 from manager.stops.gate import stop

@@ -9,8 +9,8 @@ from dataclasses import replace
 from core.model import Service, TaskState, UpdateState, UpdateStatus
 from manager.orchestrator.update_details import details_of, with_message
 from manager.orchestrator.update_status import HALTED, IN_PROGRESS, is_forward, is_unfinished, write_status
-from manager.queries.sidecars import sidecars_of
-from manager.queries.tasks import has_old_sidecar, has_old_spec, is_wanted, newest
+from manager.rules.sidecars import sidecars_of
+from manager.rules.tasks import has_old_sidecar, has_old_spec, is_wanted, newest
 from manager.state.store import Transaction, View
 
 

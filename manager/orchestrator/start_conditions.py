@@ -13,9 +13,9 @@ from core.model import (
     TaskState,
 )
 from core.settings.service import settings_of
-from manager.queries.conditions import RUNS, Condition, condition_of
-from manager.queries.stopped import is_stopped, start_command
-from manager.queries.tasks import (
+from manager.rules.conditions import RUNS, Condition, condition_of
+from manager.rules.stopped import is_stopped, start_command
+from manager.rules.tasks import (
     ended_by_itself,
     is_dirty,
     is_interrupted_server,

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from core.model import Service, Task, TaskState
 from manager.orchestrator.start_conditions import awaited_dependencies, wait_reason
-from manager.queries.sidecars import main_task_of
+from manager.rules.sidecars import main_task_of
 from manager.state.store import Event, EventKind, Transaction
 from manager.state.worklist import Worklist
 

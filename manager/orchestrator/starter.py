@@ -7,10 +7,10 @@ from core.ids import IdSource
 from core.model import Node, NodeState, Service, Shortage, Task, TaskState
 from core.settings.stops import StopReason
 from manager.orchestrator.restart import start_time
-from manager.queries.clients import is_switched
-from manager.queries.sidecars import main_task_of, tasks_beside
-from manager.queries.tasks import awaits_stop_of, holds_slot, is_live, is_wanted, neighbours, successor, target_state_of
-from manager.queries.waits import may_still_run
+from manager.rules.clients import is_switched
+from manager.rules.sidecars import main_task_of, tasks_beside
+from manager.rules.tasks import awaits_stop_of, holds_slot, is_live, is_wanted, neighbours, successor, target_state_of
+from manager.rules.waits import may_still_run
 from manager.scheduler.memory import task_limits_of
 from manager.state.store import Event, EventKind, Transaction
 from manager.state.worklist import Timers, Worklist

@@ -7,10 +7,10 @@ from core.model import Service, Task
 from core.settings.labels import STACK
 from core.settings.stops import StopReason
 from manager.orchestrator.restart import is_stopping
-from manager.queries.releases import services_of
-from manager.queries.sidecars import members_of, tasks_beside
-from manager.queries.stopped import with_dependencies
-from manager.queries.tasks import is_dead, is_live
+from manager.rules.releases import services_of
+from manager.rules.sidecars import members_of, tasks_beside
+from manager.rules.stopped import with_dependencies
+from manager.rules.tasks import is_dead, is_live
 from manager.state.store import Event, Transaction, View
 from manager.state.worklist import Timers, Worklist
 from manager.stops.gate import stop

@@ -36,12 +36,12 @@ from manager.orchestrator.update_status import (
     wait_for,
     write_status,
 )
-from manager.queries.conditions import Condition, condition_of, serves
-from manager.queries.ingress_network import needs_route_address
-from manager.queries.members import quorum_of
-from manager.queries.nodes import is_usable, node_changed
-from manager.queries.sidecars import is_sidecar, main_of, main_task_of, sidecars_of
-from manager.queries.tasks import (
+from manager.rules.conditions import Condition, condition_of, serves
+from manager.rules.ingress_network import needs_route_address
+from manager.rules.members import quorum_of
+from manager.rules.nodes import is_usable, node_changed
+from manager.rules.sidecars import is_sidecar, main_of, main_task_of, sidecars_of
+from manager.rules.tasks import (
     changes_readiness_check,
     holds_slot,
     in_order,
@@ -55,7 +55,7 @@ from manager.queries.tasks import (
     was_placed,
     was_rejected,
 )
-from manager.queries.update_order import is_ordered, is_safe
+from manager.rules.update_order import is_ordered, is_safe
 from manager.state.store import Event, EventKind, Slot, Transaction, View, slot_of
 from manager.state.worklist import Worklist
 from manager.stops.gate import stop

@@ -16,12 +16,12 @@ from core.model import (
 from core.model.secrets_and_configs import key_of, name_of, noun_of, references_of
 from core.settings.service import with_kept_replicas
 from manager.orchestrator.update_details import ROLLED_BACK, details_of, failure_of, with_message, with_note
-from manager.queries.clients import is_switching
-from manager.queries.route_owners import route_conflict
-from manager.queries.sidecars import changes_group, is_sidecar, sidecars_of
-from manager.queries.tasks import is_dirty, is_wanted
-from manager.queries.team_rules import broken_rules
-from manager.queries.update_order import is_exclusive, planned_order, starts_first
+from manager.rules.clients import is_switching
+from manager.rules.route_owners import route_conflict
+from manager.rules.sidecars import changes_group, is_sidecar, sidecars_of
+from manager.rules.tasks import is_dirty, is_wanted
+from manager.rules.team_rules import broken_rules
+from manager.rules.update_order import is_exclusive, planned_order, starts_first
 from manager.state.store import Transaction, View
 
 ROLLING = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)

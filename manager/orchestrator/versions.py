@@ -6,8 +6,8 @@ from functools import cached_property
 from core.codec import SpecKey
 from core.model import Config, ContainerSpec, Release, Secret, SecretOrConfig, SecretOrConfigKey, Service, Task
 from core.model.secrets_and_configs import key_of, references_of
-from manager.queries.releases import pins
-from manager.queries.tasks import is_dead
+from manager.rules.releases import pins
+from manager.rules.tasks import is_dead
 from manager.state.store import Event, EventKind, Transaction, View
 from manager.state.worklist import Worklist
 

@@ -27,12 +27,12 @@ from core.model import (
 from core.settings import service as service_settings
 from core.settings.releases import Action
 from core.settings.volumes import BACKUP, BACKUP_BEFORE, BACKUP_MODE, BACKUP_ON_MIGRATION, BackupMode, settings_of
-from manager.queries.bindings import present, tasks_using, users_of
-from manager.queries.mounts import Mounted, mounted_by
-from manager.queries.nodes import is_lost
-from manager.queries.releases import count_of, unpacked
-from manager.queries.tasks import is_live
-from manager.queries.transfers import last_transfer
+from manager.rules.bindings import present, tasks_using, users_of
+from manager.rules.mounts import Mounted, mounted_by
+from manager.rules.nodes import is_lost
+from manager.rules.releases import count_of, unpacked
+from manager.rules.tasks import is_live
+from manager.rules.transfers import last_transfer
 from manager.state.store import Transaction, View
 from manager.state.store.level import level_of
 from manager.storage.volumes import commands, partners, runs, transfers

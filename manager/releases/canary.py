@@ -13,12 +13,12 @@ from core.settings.canary import MIN_REQUESTS, Canary
 from core.settings.service import settings_of
 from core.units import format_duration
 from manager.orchestrator.update_details import canary_errors, with_message
-from manager.queries.canary_steps import awaited_in_step, has_passed_step
-from manager.queries.conditions import RUNS, condition_of
-from manager.queries.tasks import counts_as_running, is_live, is_wanted, replicas_of
 from manager.routing.requests.request_log import RequestLog
 from manager.routing.requests.verdict import judge
 from manager.routing.traffic import REPORT_DELAY, ServiceTraffic
+from manager.rules.canary_steps import awaited_in_step, has_passed_step
+from manager.rules.conditions import RUNS, condition_of
+from manager.rules.tasks import counts_as_running, is_live, is_wanted, replicas_of
 from manager.state.store import Transaction, View
 from manager.transactions.trials import promote, start_new_tasks, undo_trial
 

@@ -7,19 +7,6 @@ from core.ids import IdSource
 from core.model import Cluster, Node, Release, Service, StoreObject, Task
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, KEPT_RECORDS, State
-from manager.queries.nodes import is_silent
-from manager.queries.releases import (
-    active_release,
-    expiry_of,
-    last_change,
-    releases_of,
-    removal_time,
-    restorable,
-    services_of,
-    without_restarts,
-)
-from manager.queries.tasks import is_live
-from manager.queries.unproved import awaits_proof
 from manager.releases.expiry import remove_expired
 from manager.releases.renames import end_handovers
 from manager.releases.steps import Leader, Routing, advance
@@ -29,6 +16,19 @@ from manager.releases.watch.excuses import Silences
 from manager.releases.watch.recoveries import Recoveries
 from manager.releases.watch.watches import Watches
 from manager.routing.traffic import Traffic
+from manager.rules.nodes import is_silent
+from manager.rules.releases import (
+    active_release,
+    expiry_of,
+    last_change,
+    releases_of,
+    removal_time,
+    restorable,
+    services_of,
+    without_restarts,
+)
+from manager.rules.tasks import is_live
+from manager.rules.unproved import awaits_proof
 from manager.state.store import PENDING, Event, EventKind, Transaction, View
 
 LEADER_GRACE = 60 * SECOND

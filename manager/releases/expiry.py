@@ -29,10 +29,10 @@ from core.settings.one_offs import OF_STACK
 from core.settings.releases import Cause
 from core.settings.stacks import has_prefix, is_in_stack
 from core.units import format_duration
-from manager.queries.bindings import users_of
-from manager.queries.mounts import Mounted, mounted_by
-from manager.queries.releases import active_release, count_of, has_volume, services_of
-from manager.queries.tasks import is_dead
+from manager.rules.bindings import users_of
+from manager.rules.mounts import Mounted, mounted_by
+from manager.rules.releases import active_release, count_of, has_volume, services_of
+from manager.rules.tasks import is_dead
 from manager.state.store import Transaction, View
 from manager.storage.volumes import commands
 from manager.transactions.services import delete_service

@@ -4,9 +4,9 @@ from core.model import Release, ReleasedObject, Service
 from core.settings.releases import Action
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import HALTED, state_of
-from manager.queries.logins import login_of
-from manager.queries.releases import changed_services, services_of, unpacked
 from manager.releases.one_shots import is_busy
+from manager.rules.logins import login_of
+from manager.rules.releases import changed_services, services_of, unpacked
 from manager.state.store import Transaction, View
 from manager.transactions.logins import has_new_login, store_login
 

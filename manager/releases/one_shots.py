@@ -3,10 +3,10 @@
 from core.model import Service, Task, TaskState
 from core.settings.stops import StopReason
 from manager.orchestrator.start_conditions import has_completed
-from manager.queries.releases import services_of
-from manager.queries.stopped import is_stopped
-from manager.queries.tasks import is_live
-from manager.queries.waits import may_still_run
+from manager.rules.releases import services_of
+from manager.rules.stopped import is_stopped
+from manager.rules.tasks import is_live
+from manager.rules.waits import may_still_run
 from manager.state.store import Transaction, View
 from manager.stops.gate import stop
 

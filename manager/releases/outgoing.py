@@ -4,9 +4,9 @@ from dataclasses import replace
 
 from core.model import Release, TaskState
 from core.settings.updates import MAX_SWITCHED
-from manager.queries.releases import changed_services, services_of, unpacked
-from manager.queries.tasks import replaces_tasks
 from manager.releases.restarts import force_update_of
+from manager.rules.releases import changed_services, services_of, unpacked
+from manager.rules.tasks import replaces_tasks
 from manager.state.store import View
 
 

@@ -7,8 +7,8 @@ from collections.abc import Collection
 
 from core.errors import InvalidArgument
 from core.model import Release, Service, ServiceSpec
-from manager.queries.handover import active_rivals_of, common_addresses
-from manager.queries.releases import services_of, unpacked
+from manager.rules.handover import active_rivals_of, common_addresses
+from manager.rules.releases import services_of, unpacked
 from manager.state.store import Transaction, View
 
 

@@ -13,12 +13,12 @@ from core.model import Release, ReleaseRequest, Service, ServiceMode, ServiceSpe
 from core.settings.releases import State
 from core.settings.service import settings_of
 from manager.diagnosis.remedies import has_failed, has_succeeded
-from manager.queries.clients import is_switching
-from manager.queries.releases import active_release, count_of, services_of
-from manager.queries.sidecars import is_sidecar, main_of
-from manager.queries.stopped import start_command
-from manager.queries.tasks import in_order, is_dirty, is_live, is_wanted, may_have, successor
 from manager.releases.one_shots import ran_to_completion
+from manager.rules.clients import is_switching
+from manager.rules.releases import active_release, count_of, services_of
+from manager.rules.sidecars import is_sidecar, main_of
+from manager.rules.stopped import start_command
+from manager.rules.tasks import in_order, is_dirty, is_live, is_wanted, may_have, successor
 from manager.state.store import Transaction, View
 from manager.state.store.level import TooNew, level_of
 

@@ -10,9 +10,9 @@ from core.model import DependencyCondition, Release, Service
 from core.settings.labels import STACK
 from core.settings.releases import Action, Revert, State
 from manager.orchestrator.start_conditions import wait_reason
-from manager.queries.releases import is_first, releases_of, without_restarts
-from manager.queries.sidecars import is_sidecar
 from manager.releases.one_shots import ran_to_completion
+from manager.rules.releases import is_first, releases_of, without_restarts
+from manager.rules.sidecars import is_sidecar
 from manager.state.store import Transaction, View
 
 _IN_EFFECT = (State.WAITING, State.RUNNING, State.SUCCEEDED)

@@ -10,14 +10,14 @@ from dataclasses import replace
 from core.docker.images import is_cluster_image
 from core.model import ReadyState, Release, ReleaseCause, ReleasedService, Service, Task, TaskState
 from core.settings.releases import FOR_DATA, Action, Cause, Revert, Spared
-from manager.queries.bindings import exclusive_volumes
-from manager.queries.clients import is_switching
-from manager.queries.data import written_data
-from manager.queries.releases import changed_services, is_first, services_of, unpacked
-from manager.queries.tasks import is_live
-from manager.queries.unnamed import unnamed_data_of
 from manager.releases.judge.release import needs_revert
 from manager.releases.plan.changes import main_name
+from manager.rules.bindings import exclusive_volumes
+from manager.rules.clients import is_switching
+from manager.rules.data import written_data
+from manager.rules.releases import changed_services, is_first, services_of, unpacked
+from manager.rules.tasks import is_live
+from manager.rules.unnamed import unnamed_data_of
 from manager.state.store import View
 
 

@@ -14,19 +14,6 @@ from core.settings.releases import Cause, Progress, Revert, Spared, State
 from manager.images.catalog import with_pinned_image
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import HALTED, author_of_revert, state_of
-from manager.queries.releases import (
-    active_release,
-    changed_services,
-    has_mark,
-    is_first,
-    is_past_watch,
-    is_same_spec,
-    pending_backups,
-    services_of,
-    target_of,
-)
-from manager.queries.tasks import replaces_tasks
-from manager.queries.teams import team_of
 from manager.releases.backups import BackupFailed, advance_backups
 from manager.releases.judge.release import Judge, stalled
 from manager.releases.judge.service import is_past_timeout
@@ -41,6 +28,19 @@ from manager.releases.stopping import start_stopped, stop_service
 from manager.releases.switch.decisions import follow_method, give_room, switch_due
 from manager.releases.switch.pools import move_pools
 from manager.releases.watch.watches import Watches, withdraw_names
+from manager.rules.releases import (
+    active_release,
+    changed_services,
+    has_mark,
+    is_first,
+    is_past_watch,
+    is_same_spec,
+    pending_backups,
+    services_of,
+    target_of,
+)
+from manager.rules.tasks import replaces_tasks
+from manager.rules.teams import team_of
 from manager.state.store import KINDS, PENDING, Transaction, View
 from manager.transactions.services import add_service, delete_service, restore_spec, store_spec
 from manager.transactions.stack_objects import remove_stack_object

@@ -14,12 +14,12 @@ from core.ids import IdSource
 from core.model import CronResult, Service
 from core.settings.service import settings_of
 from manager.orchestrator.start_conditions import has_completed, wait_reason
-from manager.queries.releases import services_of
-from manager.queries.sidecars import is_sidecar, main_of, members_of
-from manager.queries.stopped import awaits_first_start, with_dependencies
-from manager.queries.tasks import is_live, is_wanted
-from manager.queries.teams import team_of
 from manager.releases.restarts import check_idle, refill
+from manager.rules.releases import services_of
+from manager.rules.sidecars import is_sidecar, main_of, members_of
+from manager.rules.stopped import awaits_first_start, with_dependencies
+from manager.rules.tasks import is_live, is_wanted
+from manager.rules.teams import team_of
 from manager.state.store import Transaction, View
 from manager.workloads.cron_runs import counted_from, with_result
 

@@ -28,17 +28,6 @@ from core.settings.releases import Action, Cause, Outcome, Revert, State
 from core.settings.stacks import has_prefix
 from core.units import format_size
 from manager.images.catalog import find_image
-from manager.queries.releases import (
-    active_release,
-    changed_services,
-    changes_specs,
-    expiry_of,
-    is_past_watch,
-    is_same_spec,
-    releases_of,
-    services_of,
-    unpacked,
-)
 from manager.releases.backups import BackupFailed, advance_backups
 from manager.releases.expiry import next_expiry
 from manager.releases.logins import only_repeats, store_logins
@@ -49,6 +38,17 @@ from manager.releases.renames import check_handovers
 from manager.releases.steps import finish_early, send
 from manager.routing.certificates.secret_checks import check_new_version, check_own_certificates, uses_of
 from manager.routing.route_checks import SpecChange, check_routes
+from manager.rules.releases import (
+    active_release,
+    changed_services,
+    changes_specs,
+    expiry_of,
+    is_past_watch,
+    is_same_spec,
+    releases_of,
+    services_of,
+    unpacked,
+)
 from manager.scheduler.memory import MemoryUse
 from manager.state.store import Transaction
 from manager.storage.target_secrets import check_target_secret

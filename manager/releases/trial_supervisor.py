@@ -9,13 +9,13 @@ from core.units import format_duration
 from manager.orchestrator.retries import is_excused
 from manager.orchestrator.rollout import PLACEMENT_LIMIT
 from manager.orchestrator.update_details import early_end, task_problem
-from manager.queries.images import last_fetch
-from manager.queries.releases import is_timed_by_release, services_of
-from manager.queries.sidecars import tasks_beside
-from manager.queries.tasks import ended_by_itself, is_wanted, was_evicted
 from manager.releases.canary import OPENING_TIME, Observed, advance_canary
 from manager.releases.switch.steps import advance_switch, has_passed, report_failure, reported_failure
 from manager.routing.traffic import Traffic
+from manager.rules.images import last_fetch
+from manager.rules.releases import is_timed_by_release, services_of
+from manager.rules.sidecars import tasks_beside
+from manager.rules.tasks import ended_by_itself, is_wanted, was_evicted
 from manager.state.store import Event, Transaction, View
 from manager.state.worklist import Timers, Worklist
 from manager.transactions.trials import undo_trial

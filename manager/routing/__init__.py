@@ -1,7 +1,7 @@
 """Routes: the router's service, image and state, certificates and traffic.
 
 Routes are labels of services (`core/settings/routes.py`). The leader checks only new routes
-(`manager/queries/route_owners.py`). A deployment first checks its whole stack on a copy of the store, and then tells
+(`manager/rules/route_owners.py`). A deployment first checks its whole stack on a copy of the store, and then tells
 the leader to ignore conflicts inside this stack, which last only until its next call.
 
 `router_keeper.py` keeps the router's service. Its tasks have a `runtime` that every version refuses in a user's spec,

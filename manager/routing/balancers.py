@@ -5,7 +5,7 @@ from contextlib import suppress
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 
 from core.model import Node, RouterSpec
-from manager.queries.node_addresses import data_path_of
+from manager.rules.node_addresses import data_path_of
 from manager.state.store import View
 
 _Address = IPv4Address | IPv6Address

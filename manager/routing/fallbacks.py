@@ -8,11 +8,11 @@ from core.model import Service, Task
 from core.model.router_messages import Fallback
 from core.settings.labels import STACK
 from core.settings.passwords import closed_for_earlier_routers
-from manager.queries.clients import has_active_version, is_switching
-from manager.queries.conditions import serves
-from manager.queries.releases import active_release
 from manager.routing.claims import RouteClaims
 from manager.routing.servers import ServiceServers
+from manager.rules.clients import has_active_version, is_switching
+from manager.rules.conditions import serves
+from manager.rules.releases import active_release
 from manager.state.store import View
 
 

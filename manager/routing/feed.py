@@ -10,11 +10,11 @@ from core.model.router_messages import RouteError, RouterAck, RouterTraffic
 from core.settings.routes import is_router
 from manager.dispatcher.feed import Feed, Session, Term
 from manager.dispatcher.nodes import DIGEST, MAX_TEXT
-from manager.queries.conditions import RUNS, condition_of
-from manager.queries.ingress_network import route_address
-from manager.queries.nodes import is_lost
-from manager.queries.tasks import counts_as_running, is_dead, is_wanted
 from manager.routing.router_state import NodeRouter, RouterTable
+from manager.rules.conditions import RUNS, condition_of
+from manager.rules.ingress_network import route_address
+from manager.rules.nodes import is_lost
+from manager.rules.tasks import counts_as_running, is_dead, is_wanted
 from manager.state.store import Commit, EventKind
 from proto import dispatcher_pb2 as pb
 

@@ -12,11 +12,11 @@ from core.model import Service, ServiceSpec, Task, TaskState
 from core.model.router_messages import HOLD_ERROR
 from core.settings.service import settings_of
 from core.settings.stops import StopReason
-from manager.queries.nodes import hostname_of
-from manager.queries.sidecars import tasks_beside
-from manager.queries.tasks import is_dead, is_live, is_unplaceable, is_wanted
 from manager.routing.maintenance import maintenance_of
 from manager.routing.settings import outdated_routers
+from manager.rules.nodes import hostname_of
+from manager.rules.sidecars import tasks_beside
+from manager.rules.tasks import is_dead, is_live, is_unplaceable, is_wanted
 from manager.state.store import View, slot_of
 
 _RESTARTS = (

@@ -8,9 +8,9 @@ from core.docker.oci import architecture_name
 from core.model import Availability, Image, ImageSpec, Node, Service, UpdateState
 from manager.images.catalog import add_image, tag_image
 from manager.images.holders import copies_of, copying
-from manager.queries.nodes import is_lost
-from manager.queries.tasks import counts_as_running
 from manager.routing.settings import change_router, router_of
+from manager.rules.nodes import is_lost
+from manager.rules.tasks import counts_as_running
 from manager.state.store import Transaction, View
 
 IMAGE_NAME = "pyswarm/router"

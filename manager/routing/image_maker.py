@@ -15,7 +15,6 @@ from core.model import Gateway, Image, Node, Router, Service
 from core.settings.service import settings_of
 from manager.images.holders import is_candidate
 from manager.images.manifests import LocalBlobs, read_image
-from manager.queries.nodes import node_changed
 from manager.routing.haproxy_files import HostProxy, find_haproxy, image_blobs
 from manager.routing.image import (
     IMAGE_NAME,
@@ -26,6 +25,7 @@ from manager.routing.image import (
     set_default_image,
 )
 from manager.routing.settings import change_router, router_of, router_user
+from manager.rules.nodes import node_changed
 from manager.state.replicator import Replicator
 from manager.state.store import Commit, Event, Store
 

@@ -9,8 +9,8 @@ from core.model.routes import Maintenance
 from core.settings.labels import STACK
 from core.settings.routes import parse_field
 from core.settings.service import settings_of
-from manager.queries.releases import services_of
 from manager.routing.settings import change_router, outdated_routers, router_of
+from manager.rules.releases import services_of
 from manager.state.store import Transaction, View
 
 MAX_NETWORKS = 5_000

@@ -7,8 +7,8 @@ from core.host_addresses import with_address
 from core.model import Gateway, PortConfig, Protocol, RouterSpec, Service, ServiceSpec
 from core.ports import JOINING_OFFSET, RELAY_PORT
 from core.settings.routes import HTTP_PORT, HTTPS_PORT, is_router
-from manager.queries.teams import team_of
 from manager.routing.settings import router_of, router_user
+from manager.rules.teams import team_of
 from manager.state.store import View
 
 

@@ -11,14 +11,14 @@ from core.model import Protocol, Secret, SecretSpec, Service, ServiceSpec
 from core.model.routes import Route
 from core.settings.routes import MAX_CLUSTER_ROUTES, described, level_for, route_fields, routes_of, with_routes
 from core.settings.service import settings_of
-from manager.queries.route_owners import new_routes, route_conflict
-from manager.queries.teams import team_of
 from manager.routing.certificates.secret_checks import check_own_certificates, uses_of
 from manager.routing.pages import check_pages
 from manager.routing.passwords import password_lines
 from manager.routing.ports import check_new_ports
 from manager.routing.router_commands import check_router_can_run
 from manager.routing.settings import outdated_routers
+from manager.rules.route_owners import new_routes, route_conflict
+from manager.rules.teams import team_of
 from manager.state.store import Transaction, View
 from manager.state.store.level import TooNew, level_of
 

@@ -33,12 +33,12 @@ from core.settings.routes import ROUTER_NAME, ROUTER_RUNTIME, is_router
 from core.settings.service import settings_of
 from manager.images.holders import copies_of
 from manager.orchestrator.update_status import is_under_way
-from manager.queries.nodes import is_usable, node_changed
-from manager.queries.tasks import example_task, is_live
 from manager.routing.image import build_of, default_image, failed_image, give_up_failed_image, lacks_image
 from manager.routing.maintenance import end_for_removed_stacks
 from manager.routing.ports import port_conflict, router_ports
 from manager.routing.settings import router_of, router_service, router_user, validates_gateway
+from manager.rules.nodes import is_usable, node_changed
+from manager.rules.tasks import example_task, is_live
 from manager.scheduler.filters import READY, filters_for, objection_of
 from manager.scheduler.node_info import NodeInfo
 from manager.scheduler.requirements import current_requirements

@@ -11,10 +11,6 @@ from core.settings.passwords import closed_for_earlier_routers
 from core.settings.routes import is_router
 from core.settings.service import settings_of
 from manager.networks.change_log import Log
-from manager.queries.clients import has_switched, is_switching
-from manager.queries.node_addresses import data_path_of
-from manager.queries.releases import services_of
-from manager.queries.sidecars import main_task_of
 from manager.routing.balancers import balancer_networks
 from manager.routing.certificates.choice import certificate_for, name_for
 from manager.routing.claims import RouteClaims
@@ -25,6 +21,10 @@ from manager.routing.pages import valid_pages
 from manager.routing.passwords import valid_passwords
 from manager.routing.servers import ServiceServers
 from manager.routing.settings import router_of
+from manager.rules.clients import has_switched, is_switching
+from manager.rules.node_addresses import data_path_of
+from manager.rules.releases import services_of
+from manager.rules.sidecars import main_task_of
 from manager.state.store import Event, EventKind, View
 from proto import dispatcher_pb2 as pb
 

@@ -8,9 +8,9 @@ from core.model import PortConfig, Service, Task
 from core.model.router_messages import RouteServer
 from core.model.routes import Route
 from core.settings.service import settings_of
-from manager.queries.clients import has_active_version, is_reachable, is_switching
-from manager.queries.ingress_network import route_address
-from manager.queries.tasks import is_dirty
+from manager.rules.clients import has_active_version, is_reachable, is_switching
+from manager.rules.ingress_network import route_address
+from manager.rules.tasks import is_dirty
 from manager.state.store import View
 
 

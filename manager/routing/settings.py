@@ -6,9 +6,9 @@ from core.model import Router, Service
 from core.settings.acme import has_consent, uses_dns_challenge
 from core.settings.routes import ROUTER_NAME, is_internal, is_router
 from core.settings.service import settings_of
-from manager.queries.nodes import hostname_of
-from manager.queries.tasks import is_wanted
-from manager.queries.teams import gateway_of
+from manager.rules.nodes import hostname_of
+from manager.rules.tasks import is_wanted
+from manager.rules.teams import gateway_of
 from manager.state.store import Transaction, View
 from manager.state.store.fast_replace import changed
 

@@ -13,10 +13,10 @@ from core.model.router_messages import RouterTraffic, RouteTraffic
 from core.model.traffic import RouteCounts, RouteStatus, RoutingStatus
 from core.settings.routes import is_router
 from core.settings.service import settings_of
-from manager.queries.tasks import is_dead, is_live
 from manager.routing.requests.outages import outage_of
 from manager.routing.requests.request_log import RequestLog
 from manager.routing.requests.route_logs import RouteLogs, requests_in
+from manager.rules.tasks import is_dead, is_live
 from manager.state.store import Commit, Store
 
 _RECENT = 60 * SECOND

@@ -9,11 +9,11 @@ from core.model.tunnels import WIREGUARD
 from core.settings.run_options import CDI, GPU, device_of
 from core.units import format_size
 from core.words import pluralize
-from manager.queries.constraints import Constraint, is_engine_label, is_label, label_name, matches, value_of
-from manager.queries.encryption import encryption_problem
-from manager.queries.finding import Remedy
-from manager.queries.nodes import remedy_while_down
-from manager.queries.platforms import platform_text
+from manager.finding import Remedy
+from manager.rules.constraints import Constraint, is_engine_label, is_label, label_name, matches, value_of
+from manager.rules.encryption import encryption_problem
+from manager.rules.nodes import remedy_while_down
+from manager.rules.platforms import platform_text
 from manager.scheduler import unknown_keys
 from manager.scheduler.node_info import NodeInfo
 from manager.scheduler.requirements import IPV6, OVERLAY, Requirements, units

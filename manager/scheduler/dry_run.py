@@ -8,9 +8,9 @@ from itertools import count
 from typing import NamedTuple
 
 from core.model import Node, NodeState, Task
-from manager.queries.nodes import may_return_soon
-from manager.queries.sidecars import tasks_beside
-from manager.queries.tasks import is_wanted
+from manager.rules.nodes import may_return_soon
+from manager.rules.sidecars import tasks_beside
+from manager.rules.tasks import is_wanted
 from manager.scheduler.filters import Filter, explain, filters_for, objection_of
 from manager.scheduler.memory import UNMEASURED, MemoryUse
 from manager.scheduler.node_info import NodeInfo

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from core.levels import FIRST
 from core.model import Plugin
 from core.words import pluralize
-from manager.queries.constraints import matches
-from manager.queries.platforms import is_among
+from manager.rules.constraints import matches
+from manager.rules.platforms import is_among
 from manager.scheduler import advice
 from manager.scheduler.node_info import NodeInfo
 from manager.scheduler.requirements import LOG_PLUGIN, Requirements

@@ -8,10 +8,10 @@ from typing import NamedTuple
 
 from core.model import Task, TaskState, UpdateOrder
 from core.settings.releases import ACTIVE
-from manager.queries.releases import member_of, safe_release_of
-from manager.queries.tasks import is_dirty, is_wanted, neighbours
-from manager.queries.update_order import planned_order
-from manager.queries.waits import may_still_run
+from manager.rules.releases import member_of, safe_release_of
+from manager.rules.tasks import is_dirty, is_wanted, neighbours
+from manager.rules.update_order import planned_order
+from manager.rules.waits import may_still_run
 from manager.scheduler.node_info import NodeInfo
 from manager.scheduler.nodes import Nodes
 from manager.state.store import View, slot_of

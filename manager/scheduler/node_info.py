@@ -16,7 +16,7 @@ from core.model import (
 )
 from core.settings.engine_needs import is_native
 from core.settings.run_options import CDI_LIST, device_of
-from manager.queries.platforms import platform_of
+from manager.rules.platforms import platform_of
 from manager.scheduler.requirements import Requirements, units
 
 _UNDESCRIBED = NodeDescription()

@@ -5,9 +5,9 @@ from itertools import chain, islice
 
 from core.model import Node, NodeState, Task, TaskState
 from core.settings.zones import zone_of
-from manager.queries.impairments import impairment_of
-from manager.queries.pressure import shortages_of
-from manager.queries.tasks import reserved_units
+from manager.rules.impairments import impairment_of
+from manager.rules.pressure import shortages_of
+from manager.rules.tasks import reserved_units
 from manager.scheduler.filters import filters_for, objection_of
 from manager.scheduler.node_info import Claim, Group, NodeInfo
 from manager.scheduler.pool import Pool

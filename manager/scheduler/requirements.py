@@ -31,12 +31,12 @@ from core.settings.network_options import is_encrypted
 from core.settings.run_options import needed_features
 from core.settings.service import settings_of
 from core.settings.sidecars import NETWORK
-from manager.queries import members
-from manager.queries.constraints import Constraint, parse_constraints
-from manager.queries.encryption import is_encrypted_ingress
-from manager.queries.ingress_network import needs_route_address
-from manager.queries.platforms import image_platforms, spec_platforms
-from manager.queries.teams import team_of
+from manager.rules import members
+from manager.rules.constraints import Constraint, parse_constraints
+from manager.rules.encryption import is_encrypted_ingress
+from manager.rules.ingress_network import needs_route_address
+from manager.rules.platforms import image_platforms, spec_platforms
+from manager.rules.teams import team_of
 from manager.state.store import View
 
 VOLUME_PLUGIN, LOG_PLUGIN = "Volume", "Log"

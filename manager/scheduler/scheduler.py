@@ -8,15 +8,15 @@ from itertools import islice
 from core.clock import SECOND
 from core.levels import LEVEL_0_6
 from core.model import Cluster, HostPath, Network, Node, Service, Task, TaskState, TaskStatus, Team, Volume, VolumeClaim
-from manager.queries.encryption import changes_requirements
-from manager.queries.impairments import hang_of
-from manager.queries.last_servers import is_avoided
-from manager.queries.members import taken_nodes
-from manager.queries.nodes import is_usable, level_of_node, node_changed
-from manager.queries.pressure import may_be_node_fault
-from manager.queries.sidecars import tasks_beside
-from manager.queries.tasks import NEVER_PLACED, is_wanted, neighbours
-from manager.queries.unnamed import data_for
+from manager.rules.encryption import changes_requirements
+from manager.rules.impairments import hang_of
+from manager.rules.last_servers import is_avoided
+from manager.rules.members import taken_nodes
+from manager.rules.nodes import is_usable, level_of_node, node_changed
+from manager.rules.pressure import may_be_node_fault
+from manager.rules.sidecars import tasks_beside
+from manager.rules.tasks import NEVER_PLACED, is_wanted, neighbours
+from manager.rules.unnamed import data_for
 from manager.scheduler.bound import BoundTasks, Destination, Storage
 from manager.scheduler.failures import Failures
 from manager.scheduler.filters import NO_SUITABLE_NODE, READY, explain, filters_for, objection_of

@@ -8,7 +8,7 @@ from typing import TypeVar
 from core.model import Platform, Task, TaskState
 from core.units import format_size
 from core.words import pluralize
-from manager.queries.sidecars import tasks_beside
+from manager.rules.sidecars import tasks_beside
 from manager.scheduler.requirements import Requirements
 from manager.state.store import View
 

@@ -10,7 +10,7 @@ from itertools import count
 
 from core.model import Placement
 from core.settings.zones import ZONE
-from manager.queries.constraints import is_label, label_of
+from manager.rules.constraints import is_label, label_of
 from manager.scheduler.node_info import NodeInfo
 from manager.scheduler.pool import Pool
 

@@ -5,7 +5,7 @@ from difflib import get_close_matches
 
 from core.model import Placement, TaskSpec
 from core.words import pluralize
-from manager.queries.constraints import FIELDS, LABELS, Constraint, is_known, is_label, parse_constraints
+from manager.rules.constraints import FIELDS, LABELS, Constraint, is_known, is_label, parse_constraints
 
 _SIMILARITY = 0.8
 _MAX_WARNINGS = 5

@@ -3,8 +3,8 @@
 from collections.abc import Collection, Iterable
 
 from core.model import MainTask, Node, NodeVerdict, Objection, Task, TaskState
-from manager.queries.paths import admits_all, uses_of
-from manager.queries.sidecars import main_task_of, shares_of, sidecars_of
+from manager.rules.paths import admits_all, uses_of
+from manager.rules.sidecars import main_task_of, shares_of, sidecars_of
 from manager.scheduler.advice import name_of, objection
 from manager.scheduler.filters import filters_for
 from manager.scheduler.node_info import NodeInfo

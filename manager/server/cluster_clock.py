@@ -6,7 +6,7 @@ from contextlib import suppress
 from core.clock import SECOND, Clock, SteadyClock
 from core.errors import PyswarmError
 from core.logs import logger
-from manager.queries.cluster_time import cluster_time
+from manager.rules.cluster_time import cluster_time
 from manager.server.timekeeping import Timekeeper
 from manager.state.replicator import Replicator
 from manager.state.store import Store

@@ -7,7 +7,7 @@ from core.errors import PyswarmError
 from core.ids import new_id
 from core.levels import LEVEL, LEVEL_NETWORKS
 from core.logs import logger
-from manager.queries.ingress_network import create_ingress_network
+from manager.rules.ingress_network import create_ingress_network
 from manager.state.replicator import Replicator
 from manager.state.store import Store, Transaction
 from manager.state.store.level import level_of

@@ -30,7 +30,6 @@ from manager.dispatcher.admission import SessionAdmission
 from manager.feeds import new_feeds
 from manager.images.downloads import Downloader
 from manager.networks.attachment_service import AttachmentsServicer
-from manager.queries.ingress_network import create_ingress_network
 from manager.releases.controller import ReleaseSupervisor
 from manager.routing.certificates.acme.issuer import AcmeIssuer
 from manager.routing.certificates.acme.libraries import load_after_consent
@@ -39,6 +38,7 @@ from manager.routing.certificates.issuer import Issuer
 from manager.routing.certificates.issuing import IssuingLoop
 from manager.routing.image_maker import RouterImageMaker
 from manager.routing.traffic import TrafficTable
+from manager.rules.ingress_network import create_ingress_network
 from manager.server.cluster_clock import ClusterClock
 from manager.server.config import Bootstrap, ManagerConfig, timing_for
 from manager.server.joining import announce, join

@@ -7,9 +7,9 @@ from core.clock import MILLISECOND
 from core.errors import PyswarmError
 from core.logs import logger
 from core.model import NodeState
-from manager.queries.nodes import is_usable
-from manager.queries.releases import services_of
-from manager.queries.waits import may_still_run
+from manager.rules.nodes import is_usable
+from manager.rules.releases import services_of
+from manager.rules.waits import may_still_run
 from manager.scheduler.memory import UNMEASURED, MemoryUse
 from manager.state.store import View
 from manager.workloads.autoscaler.sampler import OpenStream

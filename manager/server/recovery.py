@@ -41,9 +41,9 @@ from identity.credentials import Credentials
 from identity.keys import new_key_and_csr
 from identity.model import NodeIdentity
 from manager.ca import first_manager, rotate_tokens, with_removed_node
-from manager.queries.nodes import hostname_of
-from manager.queries.releases import newest_release
 from manager.releases.restored import hold_back, one_shots_in
+from manager.rules.nodes import hostname_of
+from manager.rules.releases import newest_release
 from manager.server.levels import raise_level
 from manager.state.backup import BlobData, read_copy
 from manager.state.log_keys import with_log_key

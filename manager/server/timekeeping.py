@@ -11,7 +11,7 @@ from math import inf
 from core.clock import SECOND, SETTLING_TIME
 from core.levels import LEVEL_0_7
 from core.model import ClusterTime
-from manager.queries.cluster_time import cluster_time, time_of_cluster
+from manager.rules.cluster_time import cluster_time, time_of_cluster
 from manager.state.store import Transaction, View
 from manager.state.store.kinds import KINDS
 from manager.state.store.level import level_of

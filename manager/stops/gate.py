@@ -5,9 +5,9 @@ from dataclasses import replace
 
 from core.model import Availability, Node, NodeState, Task, TaskState, Volume
 from core.settings.stops import StopReason
-from manager.queries.bindings import claimants
-from manager.queries.sidecars import main_task_of, tasks_beside
-from manager.queries.tasks import (
+from manager.rules.bindings import claimants
+from manager.rules.sidecars import main_task_of, tasks_beside
+from manager.rules.tasks import (
     LOST_ENCRYPTION,
     LOST_RESOURCES,
     NODE_HANGS,
@@ -17,7 +17,7 @@ from manager.queries.tasks import (
     satisfies,
     service_for,
 )
-from manager.queries.teams import is_open_to
+from manager.rules.teams import is_open_to
 from manager.state.store import Transaction, View
 from manager.stops import guards
 from manager.stops.guards import Guard, Stop, Wait

@@ -20,14 +20,14 @@ from core.model import (
 )
 from core.settings.releases import ACTIVE
 from core.settings.stops import StopReason
-from manager.queries import members
-from manager.queries.bindings import must_be_replaced, stays_with_data
-from manager.queries.clients import is_switching
-from manager.queries.conditions import MAY_SERVE, RUNS, Condition, condition_of, group_serves, serves
-from manager.queries.nodes import hostname_of, may_return_soon, must_leave
-from manager.queries.releases import is_being_released, pending_backups, safe_release_of, services_of
-from manager.queries.sidecars import tasks_beside
-from manager.queries.tasks import (
+from manager.rules import members
+from manager.rules.bindings import must_be_replaced, stays_with_data
+from manager.rules.clients import is_switching
+from manager.rules.conditions import MAY_SERVE, RUNS, Condition, condition_of, group_serves, serves
+from manager.rules.nodes import hostname_of, may_return_soon, must_leave
+from manager.rules.releases import is_being_released, pending_backups, safe_release_of, services_of
+from manager.rules.sidecars import tasks_beside
+from manager.rules.tasks import (
     awaits_stop_of,
     example_task,
     holds_slot,
@@ -44,7 +44,7 @@ from manager.queries.tasks import (
     satisfies,
     service_for,
 )
-from manager.queries.update_order import (
+from manager.rules.update_order import (
     goes_on_without,
     has_local_data,
     is_safe,
@@ -52,7 +52,7 @@ from manager.queries.update_order import (
     moves_start_first,
     starts_first,
 )
-from manager.queries.waits import may_still_run, restart_condition, runs_to_its_end
+from manager.rules.waits import may_still_run, restart_condition, runs_to_its_end
 from manager.scheduler.memory import is_added_before_stops
 from manager.scheduler.verdicts import could_replace, fits_any_node, objections_on
 from manager.state.store import Slot, View

@@ -4,9 +4,9 @@ from collections.abc import Hashable, Iterable, Iterator, Sequence
 from typing import Generic, TypeVar
 
 from core.model import Release, Service, Task, Volume
-from manager.queries.bindings import claimants
-from manager.queries.nodes import node_changed
-from manager.queries.sidecars import main_task_of
+from manager.rules.bindings import claimants
+from manager.rules.nodes import node_changed
+from manager.rules.sidecars import main_task_of
 from manager.state.store import Event, Slot, View, slot_of
 from manager.stops.guards import Awaited, Wait
 

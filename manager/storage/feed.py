@@ -12,8 +12,8 @@ from core.settings.paths import MAX_PATHS
 from core.settings.retention import MAX_SNAPSHOTS
 from core.settings.volumes import HOMES, is_name
 from manager.dispatcher.feed import Feed, Session, Term
-from manager.queries.nodes import has_feature
-from manager.queries.paths import data_of
+from manager.rules.nodes import has_feature
+from manager.rules.paths import data_of
 from manager.state.store import Commit, Event, EventKind, View
 from manager.state.store.kinds import STORED
 from manager.state.store.level import level_of

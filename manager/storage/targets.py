@@ -8,7 +8,7 @@ from core.clock import SECOND
 from core.errors import FailedPrecondition
 from core.model import BackupTarget, Volume, VolumeJobStatus, VolumeRuns
 from core.settings.volumes import BackupPlan, parse_backup
-from manager.queries.finding import CLUSTER, Code, Finding, Severity, Subject, SubjectKind
+from manager.finding import CLUSTER, Code, Finding, Severity, Subject, SubjectKind
 from manager.state.store import Transaction, View, lookup
 from manager.storage.volumes.commands import check_target_unused
 from manager.storage.volumes.problems import of_runs

@@ -13,7 +13,7 @@ from core.ids import new_id
 from core.model import Node
 from core.transport.streams import Call, Stream
 from identity.access import Context, peer_identity
-from manager.queries.nodes import is_lost
+from manager.rules.nodes import is_lost
 from manager.state.store import Commit, Store
 from proto.streams_pb2 import StreamFrame, StreamRequest
 from proto.streams_pb2_grpc import StreamsServicer

@@ -3,5 +3,5 @@
 Two checks are separate. The manager that receives a request knows the caller: `rights.py` says what a user may do, and
 `visible.py` copies the part of the store that the user may see. The leader needs no caller: it checks the team's policy
 and quota in each transaction, so they also bind admins and the cluster's own changes. The policy's rules are in
-`manager/queries/team_rules.py`, because the orchestrator's automatic rollbacks obey them too.
+`manager/rules/team_rules.py`, because the orchestrator's automatic rollbacks obey them too.
 """

@@ -4,8 +4,8 @@ from collections.abc import Iterable, Iterator
 
 from core.clock import SECOND
 from core.model import Token, User
-from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind, roughly
-from manager.queries.teams import gateway_of
+from manager.finding import Code, Finding, Severity, Subject, SubjectKind, roughly
+from manager.rules.teams import gateway_of
 from manager.state.store import View
 from manager.teams.users import ID_LENGTH
 

@@ -3,9 +3,9 @@
 from core.errors import InvalidArgument
 from core.model import GatewaySpec, Protocol, Service
 from core.settings.routes import is_wildcard, parse_host
-from manager.queries.teams import gateway_of
 from manager.routing.ports import own_ports, ports_of, router_ports
 from manager.routing.settings import router_of
+from manager.rules.teams import gateway_of
 from manager.state.store import View
 from manager.teams.oidc import check_provider
 

@@ -9,8 +9,8 @@ from core.settings.teams import is_own, stack_of
 from core.words import shortened
 from manager.images.catalog import stored_size
 from manager.images.usage import Need, last_upload, needs_by_image
-from manager.queries.releases import newest_release, releases_of, restorable
-from manager.queries.teams import team_of
+from manager.rules.releases import newest_release, releases_of, restorable
+from manager.rules.teams import team_of
 from manager.state.store import Transaction, View
 
 _LONGEST_LIST = 800

@@ -1,4 +1,4 @@
-"""Enforces the teams' policy, whose rules are in `manager/queries/team_rules.py`. All checks raise PermissionDenied.
+"""Enforces the teams' policy, whose rules are in `manager/rules/team_rules.py`. All checks raise PermissionDenied.
 
 A check comes before all others that read the cluster, because their errors would show other teams' objects.
 """
@@ -28,14 +28,14 @@ from core.settings import volumes
 from core.settings.labels import STACK
 from core.settings.service import settings_of, with_kept_replicas
 from core.settings.teams import is_own, stack_of
-from manager.queries.bindings import users_of
-from manager.queries.finding import Code, Finding, Severity
-from manager.queries.releases import count_of, has_same_settings
-from manager.queries.sidecars import main_of, members_of
-from manager.queries.team_references import NamedObject, stored_images
-from manager.queries.team_refusal import Refusal
-from manager.queries.team_rules import Rules, broken_rules, why_no_registry_image
-from manager.queries.teams import team_of
+from manager.finding import Code, Finding, Severity
+from manager.rules.bindings import users_of
+from manager.rules.releases import count_of, has_same_settings
+from manager.rules.sidecars import main_of, members_of
+from manager.rules.team_references import NamedObject, stored_images
+from manager.rules.team_refusal import Refusal
+from manager.rules.team_rules import Rules, broken_rules, why_no_registry_image
+from manager.rules.teams import team_of
 from manager.state.store import View
 from manager.storage.volumes import partners
 

@@ -27,11 +27,11 @@ from core.model import (
 from core.settings.releases import ACTIVE, State
 from core.settings.service import settings_of
 from core.settings.teams import RESOURCES, Resource, is_own, limits_of
+from manager.finding import Code, Finding, Severity, Subject, SubjectKind
 from manager.images.catalog import stored_size
-from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind
-from manager.queries.releases import changed_services, count_of, target_of
-from manager.queries.tasks import is_live, satisfies
-from manager.queries.teams import suits_team, team_of
+from manager.rules.releases import changed_services, count_of, target_of
+from manager.rules.tasks import is_live, satisfies
+from manager.rules.teams import suits_team, team_of
 from manager.state.store import View
 
 _NEAR = 0.9

@@ -21,9 +21,9 @@ from core.model import (
 )
 from core.settings.log_limit import UNROTATED_DRIVER, with_limit
 from core.settings.teams import ROOT_EXCEPTIONS, is_own, limits_of
-from manager.queries.team_references import NamedObject, named_objects
-from manager.queries.team_refusal import Refusal
-from manager.queries.team_rules import Rules
+from manager.rules.team_references import NamedObject, named_objects
+from manager.rules.team_refusal import Refusal
+from manager.rules.team_rules import Rules
 from manager.state.store import View
 from manager.teams.policy import only_scales_down, rules_of_object
 from manager.teams.quota import excesses, usage_of

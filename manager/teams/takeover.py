@@ -7,11 +7,11 @@ from core.model import BackupTarget, Image, Router, ServiceSpec, TeamSpec, Volum
 from core.settings.label_families import quoted
 from core.settings.labels import STACK
 from core.settings.teams import is_own
-from manager.queries.nodes import hostname_of
-from manager.queries.tasks import is_live
-from manager.queries.team_references import NamedObject
-from manager.queries.team_rules import Rules, taken_from
-from manager.queries.teams import suits_team
+from manager.rules.nodes import hostname_of
+from manager.rules.tasks import is_live
+from manager.rules.team_references import NamedObject
+from manager.rules.team_rules import Rules, taken_from
+from manager.rules.teams import suits_team
 from manager.state.store import View
 from manager.teams.policy import Named, named_by, rules_of_object
 

@@ -26,7 +26,7 @@ from core.settings.label_families import invalid
 from core.settings.routes import parse_host
 from core.settings.teams import NAME_RULE, covers, is_own, is_team_name, matches_pattern, parse_grant, port_range
 from manager.allocator.ports import FIRST_AUTOMATIC, LAST_AUTOMATIC
-from manager.queries.constraints import is_known, parse_constraints
+from manager.rules.constraints import is_known, parse_constraints
 from manager.state.store import STORED, View
 from manager.teams.takeover import Takeover
 

@@ -6,9 +6,9 @@ from core.settings import volumes
 from core.settings.canary import FAMILY, MAX_CANARY_REPLICAS
 from core.settings.routes import route_fields
 from core.settings.service import settings_of
-from manager.queries.lookup import find_service
-from manager.queries.mounts import mounted_by
-from manager.queries.update_order import ORDERED, is_ordered
+from manager.rules.mounts import mounted_by
+from manager.rules.update_order import ORDERED, is_ordered
+from manager.state.lookup import find_service
 from manager.state.store import Transaction, View
 from manager.transactions.trials import needs_canary, old_spec, promote
 

@@ -7,9 +7,9 @@ from core.executors import EXECUTOR_LABEL, NATIVE
 from core.model import MountType, Node, Service, ServiceSpec
 from core.settings.engine_needs import engine_needs, is_native
 from core.words import pluralize
-from manager.queries.bindings import users_of
-from manager.queries.nodes import hostname_of
-from manager.queries.tasks import satisfies
+from manager.rules.bindings import users_of
+from manager.rules.nodes import hostname_of
+from manager.rules.tasks import satisfies
 from manager.state.store import View
 from manager.storage.volumes.problems import homed_on
 

@@ -1,10 +1,10 @@
 """Stores a service's new registry login, which is no new version of the service."""
 
 from core.model import Service, ServiceSpec
-from manager.queries.logins import login_of, with_login
-from manager.queries.releases import is_same_spec
-from manager.queries.tasks import in_order, is_live, was_rejected
-from manager.queries.teams import keeps_credentials
+from manager.rules.logins import login_of, with_login
+from manager.rules.releases import is_same_spec
+from manager.rules.tasks import in_order, is_live, was_rejected
+from manager.rules.teams import keeps_credentials
 from manager.state.store import Transaction, View
 
 

@@ -12,9 +12,9 @@ from core.settings.network_options import is_encrypted
 from core.settings.service import settings_of
 from manager.networks.overlaps import overlapping
 from manager.orchestrator.update_status import is_under_way
-from manager.queries.encryption import can_encrypt, encryption_problem, with_default_encryption
-from manager.queries.nodes import hostname_of
-from manager.queries.teams import shown_beside
+from manager.rules.encryption import can_encrypt, encryption_problem, with_default_encryption
+from manager.rules.nodes import hostname_of
+from manager.rules.teams import shown_beside
 from manager.state.store import Transaction, View, lookup
 from manager.state.store.level import level_of
 from manager.teams import policy

@@ -8,7 +8,7 @@ from core.model import ManagerStatus, Node, NodeSpec, NodeState, Reachability, R
 from manager.ca.cluster import with_removed_node
 from manager.hazards.nodes import refusals_of_removal
 from manager.hazards.quorum import refusals_of_update
-from manager.queries.lookup import find_node
+from manager.state.lookup import find_node
 from manager.state.store import Transaction, View
 from raft import Member
 

@@ -24,10 +24,10 @@ from core.model.secrets_and_configs import R, key_of, kind_of, noun_of, referrin
 from core.settings.route_responses import parse_page
 from core.words import pluralize
 from manager.orchestrator.update_status import is_under_way
-from manager.queries.teams import shown_beside
 from manager.routing.certificates.secret_checks import uses_of
 from manager.routing.pages import services_with_page
 from manager.routing.passwords import protected_by
+from manager.rules.teams import shown_beside
 from manager.state.store import Transaction, View, lookup
 from manager.teams import policy
 from manager.teams.quota import within_quota

@@ -26,15 +26,15 @@ from manager.networks.proxied_ports import check_proxied_ports
 from manager.orchestrator.start_conditions import wait_reason
 from manager.orchestrator.update_details import requested_rollback
 from manager.orchestrator.update_status import HALTED, is_unfinished, state_of
-from manager.queries.handover import may_share_ports
-from manager.queries.logins import login_of
-from manager.queries.lookup import find_service
-from manager.queries.sidecars import changes_group, is_sidecar
-from manager.queries.stopped import start_command
-from manager.queries.update_order import starts_first
 from manager.routing.ports import own_ports, ports_of
 from manager.routing.route_checks import SpecChange, check_routes, with_route_ports
 from manager.routing.router_commands import refuse_router, refuse_router_name
+from manager.rules.handover import may_share_ports
+from manager.rules.logins import login_of
+from manager.rules.sidecars import changes_group, is_sidecar
+from manager.rules.stopped import start_command
+from manager.rules.update_order import starts_first
+from manager.state.lookup import find_service
 from manager.state.store import Transaction, View
 from manager.stops.gate import stop
 from manager.storage.paths.commands import check_limit

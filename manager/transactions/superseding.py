@@ -7,7 +7,7 @@ from core.model import Expiry, Release, ReleaseCause, ReleaseRequest, RemovedSer
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, Cause, Revert, State
 from manager.orchestrator.update_status import HALTED, state_of
-from manager.queries.releases import (
+from manager.rules.releases import (
     active_release,
     changed_services,
     has_mark,
@@ -17,7 +17,7 @@ from manager.queries.releases import (
     newest_release,
     services_of,
 )
-from manager.queries.variables import deployed_releases
+from manager.rules.variables import deployed_releases
 from manager.state.store import Transaction, View
 from manager.state.store.level import level_of
 

@@ -27,11 +27,11 @@ from core.settings.service import settings_of
 from core.settings.stops import StopReason
 from manager.orchestrator.update_details import with_message, with_note
 from manager.orchestrator.update_status import config_of, roll_back
-from manager.queries.clients import is_switched, is_switching
-from manager.queries.conditions import RUNS, Condition, condition_of
-from manager.queries.releases import has_same_settings
-from manager.queries.route_owners import route_conflict
-from manager.queries.tasks import is_wanted, neighbours, new_task, replaces_tasks
+from manager.rules.clients import is_switched, is_switching
+from manager.rules.conditions import RUNS, Condition, condition_of
+from manager.rules.releases import has_same_settings
+from manager.rules.route_owners import route_conflict
+from manager.rules.tasks import is_wanted, neighbours, new_task, replaces_tasks
 from manager.state.store import Transaction, View
 from manager.stops.gate import stop
 

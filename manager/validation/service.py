@@ -26,7 +26,7 @@ from core.model import (
 )
 from core.settings import autoscale, cron, outliers, paths, quorum, ready, socket_mounts, updates, zones
 from core.settings.task_template import expand, templates_of
-from manager.queries.update_order import ORDERED
+from manager.rules.update_order import ORDERED
 from manager.validation.checks import check_count, check_duration, check_size
 from manager.validation.task import validate_task_spec
 

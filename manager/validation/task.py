@@ -8,7 +8,7 @@ from core.errors import InvalidArgument
 from core.model import Hook, Placement, ResourceRequirements, Resources, RestartPolicy, RunOptions, TaskSpec
 from core.settings.run_options import OPTIONS
 from core.units import format_size
-from manager.queries.constraints import parse_constraints
+from manager.rules.constraints import parse_constraints
 from manager.validation.checks import check_count, check_duration, is_json
 from manager.validation.container import validate_container
 

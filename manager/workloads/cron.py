@@ -12,7 +12,7 @@ from core.model import CronResult, DroppedTimes, NodeState, Service
 from core.settings.cron import MAX_COUNTED, Cron, Overlap
 from core.settings.service import settings_of
 from core.units import format_duration
-from manager.queries.waits import may_still_run
+from manager.rules.waits import may_still_run
 from manager.state.store import Event, Transaction, View
 from manager.state.worklist import Timers, Worklist
 from manager.workloads.cron_runs import status_of, with_new_run, with_result, with_status

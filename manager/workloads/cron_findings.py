@@ -6,9 +6,9 @@ from core.errors import InvalidArgument
 from core.model import CronResult, CronStatus, Service
 from core.settings.cron import CRON, FAMILY, MAX_COUNTED, PAUSED, TIMEOUT, Cron, is_overdue, time_in_zone
 from core.words import pluralize
-from manager.queries.finding import Code, Finding, Severity, severity_of_wait, whole_seconds
-from manager.queries.tasks import host_of, is_eligible
-from manager.queries.waits import may_still_run
+from manager.finding import Code, Finding, Severity, severity_of_wait, whole_seconds
+from manager.rules.tasks import host_of, is_eligible
+from manager.rules.waits import may_still_run
 from manager.state.store import View
 from manager.workloads.cron_runs import MAX_CLOCK_SKEW
 

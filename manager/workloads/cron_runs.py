@@ -7,7 +7,7 @@ from core.model import CronResult, CronRun, CronStatus, DroppedTimes, JobStatus,
 from core.settings.cron import Cron
 from core.settings.service import settings_of
 from core.words import pluralize, shortened
-from manager.queries.tasks import ended_by_itself, host_of, in_order, is_dead, iteration_of
+from manager.rules.tasks import ended_by_itself, host_of, in_order, is_dead, iteration_of
 from manager.state.store import Transaction, View
 from manager.state.store.times import Step, moved
 

@@ -7,7 +7,7 @@ from core.model import CronRun, CronStatus, JobStatus, Service, ServiceSpec
 from core.settings.cron import CRON, FAMILY, PAUSED, SWARM_CRONJOB
 from core.settings.one_offs import ONE_OFF
 from core.settings.service import settings_of
-from manager.queries.tasks import is_live, iteration_of
+from manager.rules.tasks import is_live, iteration_of
 from manager.state.store import View
 from manager.state.store.level import TooNew, level_of
 from manager.workloads.cron_runs import counted_from, with_new_run

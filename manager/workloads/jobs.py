@@ -12,11 +12,11 @@ from core.ids import IdSource
 from core.model import Availability, HostPath, Node, NodeState, Service, ServiceMode, Task, TaskState
 from core.settings.stops import StopReason
 from manager.orchestrator.restart import is_filled, replace_task, restart
-from manager.queries.logins import login_changed
-from manager.queries.nodes import node_changed
-from manager.queries.paths import changed_paths, users_of
-from manager.queries.sidecars import is_sidecar
-from manager.queries.tasks import (
+from manager.rules.logins import login_changed
+from manager.rules.nodes import node_changed
+from manager.rules.paths import changed_paths, users_of
+from manager.rules.sidecars import is_sidecar
+from manager.rules.tasks import (
     in_order,
     is_dead,
     is_eligible,
@@ -26,7 +26,7 @@ from manager.queries.tasks import (
     new_task,
     spec_changed,
 )
-from manager.queries.waits import may_still_run
+from manager.rules.waits import may_still_run
 from manager.state.store import Event, EventKind, Slot, Transaction, slot_of
 from manager.state.worklist import Timers, Worklist
 from manager.stops.gate import reason_to_leave, reason_to_vacate, stop

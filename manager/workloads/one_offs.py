@@ -24,11 +24,11 @@ from core.settings import paths
 from core.settings.labels import STACK
 from core.settings.one_offs import LEASE_SECONDS, OF_STACK, ONE_OFF, TERMINAL
 from core.settings.teams import stack_of
-from manager.queries.bindings import present
-from manager.queries.mounts import mounted_by
-from manager.queries.nodes import hostname_of
-from manager.queries.tasks import counts_as_running, satisfies
-from manager.queries.teams import team_of
+from manager.rules.bindings import present
+from manager.rules.mounts import mounted_by
+from manager.rules.nodes import hostname_of
+from manager.rules.tasks import counts_as_running, satisfies
+from manager.rules.teams import team_of
 from manager.state.store import Event, Transaction, View
 from manager.state.store.level import level_of
 from manager.state.worklist import Timers

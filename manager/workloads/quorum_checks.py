@@ -7,10 +7,10 @@ from core.model import Service, ServiceMode, ServiceSpec
 from core.settings.quorum import FAMILY, LABEL, MAX_MEMBERS
 from core.settings.service import settings_of
 from core.settings.volumes import PLACEMENT, SHARING, Policy
-from manager.queries import members
-from manager.queries.bindings import bindings_of
-from manager.queries.conditions import serving_tasks
-from manager.queries.tasks import replicas_of
+from manager.rules import members
+from manager.rules.bindings import bindings_of
+from manager.rules.conditions import serving_tasks
+from manager.rules.tasks import replicas_of
 from manager.state.store import View
 from manager.state.store.level import TooNew, level_of
 

@@ -7,9 +7,9 @@ from core.settings.labels import STACK
 from core.settings.routes import ROUTER_NAME, route_fields
 from core.settings.service import settings_of
 from core.settings.sidecars import FAMILY, IPC, NETWORK, PID, SIDECAR_OF, Sidecar
-from manager.queries.clients import is_switching
-from manager.queries.sidecars import sidecars_of
-from manager.queries.update_order import ORDERED, is_ordered
+from manager.rules.clients import is_switching
+from manager.rules.sidecars import sidecars_of
+from manager.rules.update_order import ORDERED, is_ordered
 from manager.state.store import View
 from manager.state.store.level import TooNew, level_of
 

@@ -14,8 +14,8 @@ from core.settings.stops import StopReason
 from manager.orchestrator.restart import delay_end, may_replace, start_time, stop_limit
 from manager.orchestrator.retries import backoff_end
 from manager.orchestrator.starter import start_task
-from manager.queries.sidecars import main_of, shares_of, sidecars_of
-from manager.queries.tasks import (
+from manager.rules.sidecars import main_of, shares_of, sidecars_of
+from manager.rules.tasks import (
     ended_by_itself,
     is_dead,
     is_dirty,

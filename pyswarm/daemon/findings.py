@@ -17,7 +17,7 @@ from manager.control.api import Filters
 from manager.control.for_teams import TeamControl
 from manager.diagnosis import Code, Finding, RouteCheck, ServiceStatus
 from manager.diagnosis.cluster import completed, of_managers
-from manager.queries.finding import SubjectKind
+from manager.finding import SubjectKind
 from manager.state.store import Store, View
 from manager.teams.rights import Rights
 from manager.teams.visible import Views

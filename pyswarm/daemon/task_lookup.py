@@ -5,9 +5,9 @@ from difflib import get_close_matches
 
 from core.errors import FailedPrecondition, NotFound
 from core.model import Service, Task, TaskState, TaskStatus
-from manager.queries.conditions import RUNS, condition_of
-from manager.queries.lookup import full_name_of
-from manager.queries.tasks import is_wanted
+from manager.rules.conditions import RUNS, condition_of
+from manager.rules.tasks import is_wanted
+from manager.state.lookup import full_name_of
 from manager.state.store import View
 
 _CONTAINER_ID = re.compile(r"[0-9a-f]{4,64}")

@@ -7,7 +7,7 @@ from enum import Enum
 from itertools import pairwise
 
 from manager.diagnosis.status import Phase
-from manager.queries.finding import Code, Severity, SubjectKind
+from manager.finding import Code, Severity, SubjectKind
 from scripts.reference.markdown import code, escaped, table
 
 _INTRO = """# Findings

@@ -30,7 +30,7 @@ from core.model import (
 from core.model.routes import Route as ServiceRoute
 from core.settings.labels import STACK
 from core.settings.routes import route_labels
-from manager.queries.tasks import is_live
+from manager.rules.tasks import is_live
 from manager.state.store import Transaction
 from pyswarm.dashboard.follow import Follower
 from pyswarm.dashboard.usage import Usage

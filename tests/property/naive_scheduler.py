@@ -14,7 +14,7 @@ from core.model import (
     Task,
     TaskState,
 )
-from manager.queries.constraints import label_of, matches, parse_constraints
+from manager.rules.constraints import label_of, matches, parse_constraints
 
 FAULTY_AFTER = 5
 ORDER = [

@@ -26,7 +26,7 @@ from core.model import (
     TaskStatus,
 )
 from manager.allocator import Allocator
-from manager.queries.tasks import is_dead, is_wanted
+from manager.rules.tasks import is_dead, is_wanted
 from tests.support.memory.stage import Stage
 
 CLUSTER = Cluster(id="c", address_pools=("10.9.0.0/28",), subnet_size=29)

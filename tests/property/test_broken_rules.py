@@ -30,13 +30,13 @@ from manager.orchestrator import (
     versions,
 )
 from manager.orchestrator.rollout import OrderedRollout, Rollout
-from manager.queries import clients
-from manager.queries.tasks import is_live, successor
 from manager.releases import steps
 from manager.releases.judge import release as progress
 from manager.releases.plan import release as planning
 from manager.releases.switch import steps as switch
 from manager.routing import servers
+from manager.rules import clients
+from manager.rules.tasks import is_live, successor
 from manager.scheduler import filters
 from manager.scheduler.node_info import NodeInfo
 from manager.state.store import Transaction, decode_entry, store, transaction

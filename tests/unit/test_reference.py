@@ -6,7 +6,7 @@ import click
 import pytest
 
 from core.settings import outliers, proxy_protocol, quorum, ready, routes, socket_mounts, updates, volumes
-from manager.queries.update_order import ORDERED
+from manager.rules.update_order import ORDERED
 from pyswarm.cli.main import cli
 from pyswarm.client.compose.keys import rows
 from pyswarm.client.inputs.families import FAMILIES

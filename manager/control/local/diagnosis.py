@@ -17,7 +17,7 @@ from manager.control.local.base import ControlBase, in_steps
 from manager.diagnosis import Finding, RouteCheck, ServiceStatus, of_task
 from manager.diagnosis.cluster import completed
 from manager.diagnosis.risks import risks_of
-from manager.queries.lookup import find_newest_task, find_service
+from manager.state.lookup import find_newest_task, find_service
 from manager.state.store import View
 
 _STATUSES_PER_STEP = 5

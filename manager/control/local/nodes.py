@@ -9,7 +9,7 @@ from manager.control.local.base import in_steps
 from manager.control.local.objects import ObjectCalls
 from manager.networks.encryption_problems import with_encryption_problems
 from manager.networks.overlaps import with_overlaps
-from manager.queries.lookup import find_node
+from manager.state.lookup import find_node
 from manager.transactions import nodes
 from manager.validation import (
     validate_node_spec,

@@ -19,8 +19,8 @@ from manager.control.local.routing import RoutingCalls
 from manager.control.names import name_for
 from manager.diagnosis.counts import TaskCounts
 from manager.images import catalog
-from manager.queries.lookup import find_service
 from manager.routing import router_commands
+from manager.state.lookup import find_service
 from manager.state.store import View
 from manager.teams import policy
 from manager.transactions import services

@@ -9,7 +9,7 @@ from core.model import (
     Task,
 )
 from manager.control.local.base import ControlBase
-from manager.queries.lookup import find_service
+from manager.state.lookup import find_service
 from manager.state.store import lookup
 from manager.streams.watch import Changes, Selector
 from proto import streams_pb2

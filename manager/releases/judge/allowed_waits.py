@@ -1,9 +1,9 @@
 """The waits that a service's file allows. They do not count as time without progress."""
 
 from core.model import Release, Service, Task, TaskState
-from manager.queries.releases import unpacked
-from manager.queries.tasks import is_wanted
-from manager.queries.waits import may_still_run
+from manager.rules.releases import unpacked
+from manager.rules.tasks import is_wanted
+from manager.rules.waits import may_still_run
 from manager.state.store import PENDING, View
 
 

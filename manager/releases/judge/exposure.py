@@ -7,12 +7,12 @@ from typing import NamedTuple
 from core.model import Release, ReleasedService, Service, Task
 from core.settings.releases import Action, Method, Progress, Revert
 from core.settings.service import settings_of
-from manager.queries.clients import has_active_version, is_switched
-from manager.queries.conditions import serving_tasks
-from manager.queries.releases import changed_services, has_mark, is_first, is_past_watch, services_of, unpacked
-from manager.queries.sidecars import is_sidecar
-from manager.queries.tasks import is_dirty, replaces_tasks
 from manager.releases.standing import READY, Verdict
+from manager.rules.clients import has_active_version, is_switched
+from manager.rules.conditions import serving_tasks
+from manager.rules.releases import changed_services, has_mark, is_first, is_past_watch, services_of, unpacked
+from manager.rules.sidecars import is_sidecar
+from manager.rules.tasks import is_dirty, replaces_tasks
 from manager.state.store import View
 
 

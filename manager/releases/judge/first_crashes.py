@@ -11,8 +11,8 @@ from core.known_software import EARLY_PORTS, is_store
 from core.model import Release, Service, Task
 from core.settings.service import settings_of
 from manager.diagnosis import Code, ServiceStatus, Severity, status_of
-from manager.queries.releases import services_of
-from manager.queries.tasks import is_dead
+from manager.rules.releases import services_of
+from manager.rules.tasks import is_dead
 from manager.state.store import PENDING, View
 
 _PATIENCE = 60 * SECOND

@@ -10,14 +10,21 @@ from core.settings.releases import Cause, Progress, Revert, State
 from core.settings.service import settings_of
 from core.units import format_duration
 from manager.diagnosis import Code, RouteCheck, Severity
+from manager.finding import ADVISORIES, OF_HOSTS
 from manager.orchestrator.restart import is_stopping
 from manager.orchestrator.rollout import DEFAULT_MONITOR
 from manager.orchestrator.update_status import config_of, has_unfinished_revert
-from manager.queries.clients import is_switching, listens
-from manager.queries.conditions import serves
-from manager.queries.finding import ADVISORIES, OF_HOSTS
-from manager.queries.handover import rivals_of
-from manager.queries.releases import (
+from manager.releases.backups import last_backup_progress
+from manager.releases.judge.exposure import with_waits_for_servers
+from manager.releases.judge.service import ServiceJudge
+from manager.releases.one_shots import busy_one_shots
+from manager.releases.plan.changes import GroupChange
+from manager.releases.plan.services import why_unplaceable
+from manager.releases.standing import READY, Verdict
+from manager.rules.clients import is_switching, listens
+from manager.rules.conditions import serves
+from manager.rules.handover import rivals_of
+from manager.rules.releases import (
     changed_services,
     count_of,
     has_mark,
@@ -29,16 +36,9 @@ from manager.queries.releases import (
     target_of,
     unpacked,
 )
-from manager.queries.stopped import awaits_first_start
-from manager.queries.tasks import is_dirty, is_wanted
-from manager.queries.waits import may_still_run
-from manager.releases.backups import last_backup_progress
-from manager.releases.judge.exposure import with_waits_for_servers
-from manager.releases.judge.service import ServiceJudge
-from manager.releases.one_shots import busy_one_shots
-from manager.releases.plan.changes import GroupChange
-from manager.releases.plan.services import why_unplaceable
-from manager.releases.standing import READY, Verdict
+from manager.rules.stopped import awaits_first_start
+from manager.rules.tasks import is_dirty, is_wanted
+from manager.rules.waits import may_still_run
 from manager.state.store import View
 from manager.transactions.services import port_holders
 

@@ -32,22 +32,22 @@ from manager.orchestrator.rollout import DEFAULT_MONITOR
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_details import failure_of
 from manager.orchestrator.update_status import config_of
-from manager.queries import members
-from manager.queries.clients import is_switched, is_switching, listens, pool_move_of, tasks_with_pools
-from manager.queries.conditions import serving_tasks
-from manager.queries.images import last_fetch
-from manager.queries.releases import count_of, has_same_settings, is_first, unpacked
-from manager.queries.sidecars import is_sidecar
-from manager.queries.stopped import is_stopped
-from manager.queries.tasks import host_of, is_dead, is_dirty, is_wanted, label_of, newest, replicas_of
-from manager.queries.transfers import last_wait_for_data
-from manager.queries.waits import lost_migration, unknown_end
 from manager.releases.judge.allowed_waits import end_of_allowed_waits
 from manager.releases.judge.first_crashes import has_only_crashed
 from manager.releases.one_shots import is_busy
 from manager.releases.restarts import force_update_of
 from manager.releases.standing import Verdict
 from manager.releases.switch.steps import can_switch, watch_end
+from manager.rules import members
+from manager.rules.clients import is_switched, is_switching, listens, pool_move_of, tasks_with_pools
+from manager.rules.conditions import serving_tasks
+from manager.rules.images import last_fetch
+from manager.rules.releases import count_of, has_same_settings, is_first, unpacked
+from manager.rules.sidecars import is_sidecar
+from manager.rules.stopped import is_stopped
+from manager.rules.tasks import host_of, is_dead, is_dirty, is_wanted, label_of, newest, replicas_of
+from manager.rules.transfers import last_wait_for_data
+from manager.rules.waits import lost_migration, unknown_end
 from manager.state.store import PENDING, View
 
 MAX_ATTEMPTS = 3

@@ -10,15 +10,15 @@ from core.model import MainTask, Node, Release, Service, ServiceMode, ServiceSpe
 from core.model.releases import ReleaseMark
 from core.settings.service import settings_of, with_kept_replicas
 from manager.orchestrator.replicated import removal_order
-from manager.queries.bindings import bindings_of
-from manager.queries.constraints import matches
-from manager.queries.members import taken_nodes
-from manager.queries.nodes import is_usable
-from manager.queries.platforms import suits_image
-from manager.queries.releases import changed_services, unpacked
-from manager.queries.sidecars import shares_of, tasks_beside
-from manager.queries.tasks import example_task, has_old_sidecar, has_old_spec, in_order, is_live, replicas_of
 from manager.releases.restarts import force_update_of
+from manager.rules.bindings import bindings_of
+from manager.rules.constraints import matches
+from manager.rules.members import taken_nodes
+from manager.rules.nodes import is_usable
+from manager.rules.platforms import suits_image
+from manager.rules.releases import changed_services, unpacked
+from manager.rules.sidecars import shares_of, tasks_beside
+from manager.rules.tasks import example_task, has_old_sidecar, has_old_spec, in_order, is_live, replicas_of
 from manager.scheduler.dry_run import Demand
 from manager.scheduler.memory import UNMEASURED, MemoryUse
 from manager.scheduler.requirements import Requirements, current_requirements

@@ -11,9 +11,9 @@ from core.model import ServiceSpec, UpdateConfig, UpdateOrder, WantedService
 from core.model.releases import StatedUpdate
 from core.settings import updates
 from core.settings.service import settings_of
-from manager.queries.releases import count_of
-from manager.queries.update_order import exclusive_needs
 from manager.releases.plan.changes import main_name
+from manager.rules.releases import count_of
+from manager.rules.update_order import exclusive_needs
 
 _DRAIN_TIMEOUT = "30s"
 

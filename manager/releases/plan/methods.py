@@ -16,13 +16,13 @@ from core.settings import updates
 from core.settings.releases import Method, Revert
 from core.settings.service import settings_of
 from manager.orchestrator.update_status import is_unfinished
-from manager.queries.clients import is_switching
-from manager.queries.conditions import MAY_SERVE, condition_of
-from manager.queries.members import quorum_of
-from manager.queries.sidecars import is_sidecar
-from manager.queries.tasks import replaces_tasks, replicas_of
-from manager.queries.update_order import ORDERED, Obstacle, against_overlap, has_host_port, is_ordered
 from manager.releases.plan.changes import GroupChange
+from manager.rules.clients import is_switching
+from manager.rules.conditions import MAY_SERVE, condition_of
+from manager.rules.members import quorum_of
+from manager.rules.sidecars import is_sidecar
+from manager.rules.tasks import replaces_tasks, replicas_of
+from manager.rules.update_order import ORDERED, Obstacle, against_overlap, has_host_port, is_ordered
 from manager.storage.volumes.problems import exclusive_after_update
 from manager.transactions.canary_checks import shared_change
 from manager.transactions.trials import needs_canary

@@ -10,15 +10,15 @@ from core.settings.gaps import Exposure, Exposures, gaps_between, sites_of
 from core.settings.releases import ORDER_KEY
 from core.settings.service import settings_of
 from core.units import format_duration
-from manager.queries.clients import open_ports_of
-from manager.queries.conditions import serving_tasks
-from manager.queries.releases import repeats_plan, services_of, unpacked
-from manager.queries.tasks import replaces_tasks
-from manager.queries.update_order import Obstacle
 from manager.releases.plan.changes import GroupChange, main_name
 from manager.releases.plan.methods import obstacles_of
 from manager.routing.holds import planned_hold
 from manager.routing.ports import ports_of
+from manager.rules.clients import open_ports_of
+from manager.rules.conditions import serving_tasks
+from manager.rules.releases import repeats_plan, services_of, unpacked
+from manager.rules.tasks import replaces_tasks
+from manager.rules.update_order import Obstacle
 from manager.state.store import View
 
 

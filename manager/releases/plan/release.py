@@ -17,8 +17,16 @@ from core.settings.service import settings_of, with_kept_replicas
 from manager.images.catalog import with_pinned_image
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import HALTED, has_unfinished_revert, state_of
-from manager.queries.logins import login_of, with_login
-from manager.queries.releases import (
+from manager.releases.backups import planned_backups
+from manager.releases.one_shots import ran_to_completion
+from manager.releases.plan.defaults import with_default_orders
+from manager.releases.plan.order import in_order
+from manager.releases.plan.removals import with_removal_times
+from manager.releases.plan.services import with_plans
+from manager.releases.restarts import left_off, restarted_specs
+from manager.routing.route_checks import with_route_ports
+from manager.rules.logins import login_of, with_login
+from manager.rules.releases import (
     Specs,
     active_release,
     changed_services,
@@ -33,16 +41,8 @@ from manager.queries.releases import (
     unpacked,
     without_restarts,
 )
-from manager.queries.stopped import awaits_first_start, is_stopped, with_dependencies
-from manager.queries.teams import keeps_credentials
-from manager.releases.backups import planned_backups
-from manager.releases.one_shots import ran_to_completion
-from manager.releases.plan.defaults import with_default_orders
-from manager.releases.plan.order import in_order
-from manager.releases.plan.removals import with_removal_times
-from manager.releases.plan.services import with_plans
-from manager.releases.restarts import left_off, restarted_specs
-from manager.routing.route_checks import with_route_ports
+from manager.rules.stopped import awaits_first_start, is_stopped, with_dependencies
+from manager.rules.teams import keeps_credentials
 from manager.scheduler.memory import MemoryUse
 from manager.state.store import View
 from manager.state.store.level import level_of

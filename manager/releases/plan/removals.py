@@ -6,11 +6,11 @@ from dataclasses import replace
 from core.model import PublishMode, ReleasedService, RunOptions, Service, ServiceSpec
 from core.settings.releases import Action
 from core.settings.service import settings_of
-from manager.queries.data import data_mounts
-from manager.queries.handover import common_ports
-from manager.queries.tasks import example_task, is_live
 from manager.routing.ports import ports_of, router_ports
 from manager.routing.settings import router_of
+from manager.rules.data import data_mounts
+from manager.rules.handover import common_ports
+from manager.rules.tasks import example_task, is_live
 from manager.scheduler.verdicts import could_replace, verdicts
 from manager.state.store import View
 

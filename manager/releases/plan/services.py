@@ -5,15 +5,15 @@ from dataclasses import replace
 
 from core.model import Release, ReleasedService, ServiceMode
 from core.model.releases import UpdatePlan
-from manager.queries.constraints import unmet_by_all
-from manager.queries.nodes import name_of_node
-from manager.queries.releases import changed_services, unpacked
-from manager.queries.tasks import example_task
 from manager.releases.plan.changes import GroupChange, main_name
 from manager.releases.plan.methods import method_for
 from manager.releases.plan.order import in_order
 from manager.releases.plan.room import fitted
 from manager.releases.restarts import left_off
+from manager.rules.constraints import unmet_by_all
+from manager.rules.nodes import name_of_node
+from manager.rules.releases import changed_services, unpacked
+from manager.rules.tasks import example_task
 from manager.scheduler.dry_run import Demand, why_no_node
 from manager.scheduler.memory import MemoryUse
 from manager.state.store import View

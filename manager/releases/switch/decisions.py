@@ -5,15 +5,15 @@ from dataclasses import replace
 
 from core.model import Release, ReleasedService, Service
 from core.settings.releases import Method
-from manager.queries.clients import is_switching
-from manager.queries.nodes import may_return_soon
-from manager.queries.releases import has_mark, services_of
-from manager.queries.tasks import is_live, is_unplaceable, is_wanted, was_placed
-from manager.queries.waits import may_still_run
 from manager.releases.outgoing import outgoing_tasks
 from manager.releases.plan.room import IN_BATCHES, reserves
 from manager.releases.standing import Verdict
 from manager.releases.switch.steps import begin_switch, can_switch, reported_failure, switch_clients
+from manager.rules.clients import is_switching
+from manager.rules.nodes import may_return_soon
+from manager.rules.releases import has_mark, services_of
+from manager.rules.tasks import is_live, is_unplaceable, is_wanted, was_placed
+from manager.rules.waits import may_still_run
 from manager.scheduler.dry_run import Demand, why_no_node
 from manager.scheduler.requirements import current_requirements
 from manager.scheduler.verdicts import fits_any_node

@@ -12,11 +12,11 @@ from core.settings.releases import Progress
 from core.settings.service import settings_of
 from core.settings.stops import StopReason
 from manager.orchestrator.restart import is_stopping
-from manager.queries.clients import is_switched, pool_move_of, tasks_with_pools
-from manager.queries.releases import changed_services, services_of
-from manager.queries.tasks import is_live
 from manager.releases.standing import READY, Verdict
 from manager.releases.switch.steps import monitor_end
+from manager.rules.clients import is_switched, pool_move_of, tasks_with_pools
+from manager.rules.releases import changed_services, services_of
+from manager.rules.tasks import is_live
 from manager.state.store import Transaction, View
 from manager.stops.gate import stop
 

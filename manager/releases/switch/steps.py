@@ -24,12 +24,12 @@ from core.settings.updates import MAX_SWITCHED
 from manager.orchestrator.rollout import DEFAULT_MONITOR
 from manager.orchestrator.update_details import details_of, with_message
 from manager.orchestrator.update_status import HALTED, IN_PROGRESS, config_of, finish, pause, state_of
-from manager.queries.clients import is_switched, is_switching, pool_move_of
-from manager.queries.conditions import serves
-from manager.queries.nodes import is_silent
-from manager.queries.releases import active_release, is_past_watch
-from manager.queries.tasks import is_dead, is_wanted, neighbours, replaces_tasks, replicas_of
-from manager.queries.waits import may_still_run
+from manager.rules.clients import is_switched, is_switching, pool_move_of
+from manager.rules.conditions import serves
+from manager.rules.nodes import is_silent
+from manager.rules.releases import active_release, is_past_watch
+from manager.rules.tasks import is_dead, is_wanted, neighbours, replaces_tasks, replicas_of
+from manager.rules.waits import may_still_run
 from manager.state.store import Transaction, View
 from manager.stops.gate import stop
 from manager.transactions.trials import (

@@ -4,9 +4,9 @@ from collections.abc import Mapping
 
 from core.model import Node, NodeState, Service, Silence, Task, TaskState
 from core.settings.routes import is_router
-from manager.queries.conditions import serving_tasks
-from manager.queries.nodes import end_of_silence, is_silent
 from manager.releases.watch.route_watch import RECOVERY, Excuses
+from manager.rules.conditions import serving_tasks
+from manager.rules.nodes import end_of_silence, is_silent
 from manager.state.store import View
 
 

@@ -7,10 +7,10 @@ from core.clock import SECOND
 from core.levels import LEVEL_0_7
 from core.model.requests import Regression, RequestOutcome, SampledRequest
 from core.settings.service import settings_of
-from manager.queries.releases import releases_of, services_of
-from manager.queries.worse_paths import kept_paths, unrepaired_release
 from manager.routing.requests.failures import count_failed, results_of
 from manager.routing.traffic import Traffic
+from manager.rules.releases import releases_of, services_of
+from manager.rules.worse_paths import kept_paths, unrepaired_release
 from manager.state.store import PENDING, Transaction, View
 from manager.state.store.level import level_of
 

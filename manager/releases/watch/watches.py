@@ -8,8 +8,6 @@ from core.levels import LEVEL_0_6, LEVEL_0_7
 from core.model import Release, ReleaseCause, ReleaseWatch
 from core.model.requests import OUTCOME_TEXTS, RequestOutcome
 from core.settings.releases import Cause, Progress, Revert, State
-from manager.queries.releases import changed_services, is_first, services_of
-from manager.queries.worse_paths import broken_paths, describe_paths
 from manager.releases.judge.exposure import Exposure, exposure_of, has_all_servers, judges_routes
 from manager.releases.judge.service import end_of_timeout, is_past_timeout
 from manager.releases.outgoing import outgoing_tasks
@@ -20,6 +18,8 @@ from manager.releases.watch.route_watch import RouteWatch, fails_more, is_failin
 from manager.routing.requests.baseline import Baseline
 from manager.routing.requests.request_log import RequestLog, from_sums
 from manager.routing.traffic import Traffic
+from manager.rules.releases import changed_services, is_first, services_of
+from manager.rules.worse_paths import broken_paths, describe_paths
 from manager.state.store import Transaction, View
 from manager.state.store.level import level_of
 

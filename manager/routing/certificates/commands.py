@@ -3,8 +3,8 @@
 from core.errors import InvalidArgument
 from core.model import Certificate, CertificateSpec
 from core.model.certificates import INTERNAL, OWN, ROOT
-from manager.queries.teams import gateway_of
 from manager.routing.certificates.keeper import ROOT_SPEC
+from manager.rules.teams import gateway_of
 from manager.state.store import Transaction, lookup
 
 

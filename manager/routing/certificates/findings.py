@@ -7,11 +7,11 @@ from core.model.certificates import OWN
 from core.settings.acme import has_consent
 from core.settings.label_families import quoted
 from core.settings.routes import AUTO, is_internal
-from manager.queries.finding import CLUSTER, Code, Finding, Remedy, Severity, about, roughly
-from manager.queries.teams import gateway_of
+from manager.finding import CLUSTER, Code, Finding, Remedy, Severity, about, roughly
 from manager.routing.certificates.choice import Choice, certificate_for, expires_soon
 from manager.routing.certificates.pem import missing_issuer
 from manager.routing.settings import router_of
+from manager.rules.teams import gateway_of
 from manager.state.store import View
 
 _LIST = Remedy("to see all certificates", "pyswarm cert ls")

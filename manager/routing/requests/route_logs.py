@@ -13,8 +13,8 @@ from core.model.router_messages import RouterTraffic
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, Action, State
 from core.settings.service import settings_of
-from manager.queries.releases import releases_of, services_of
 from manager.routing.requests.request_log import RequestLog, from_sums
+from manager.rules.releases import releases_of, services_of
 from manager.state.store import View
 
 _MAX_PER_REPORT = 1000

@@ -7,10 +7,10 @@ from typing import NamedTuple
 from core.model import HostPath, Node, NodeState, Objection, PathKind, PathState, Service, Task
 from core.settings.paths import SHARED, may_be_created
 from core.words import shortened
-from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind
-from manager.queries.nodes import hostname_of, is_usable
-from manager.queries.paths import Use, admits, admits_all, checks_paths, is_checked, state_on, users_of, uses_of
-from manager.queries.tasks import example_task, suits_group
+from manager.finding import Code, Finding, Severity, Subject, SubjectKind
+from manager.rules.nodes import hostname_of, is_usable
+from manager.rules.paths import Use, admits, admits_all, checks_paths, is_checked, state_on, users_of, uses_of
+from manager.rules.tasks import example_task, suits_group
 from manager.state.store import View
 
 _LONGEST_LIST = 120

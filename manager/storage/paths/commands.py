@@ -4,9 +4,9 @@ from core.errors import FailedPrecondition, InvalidArgument, ResourceExhausted
 from core.model import HostPath, HostPathSpec, Node, NodeState, Service, ServiceSpec
 from core.settings.paths import MAX_PATHS, holds_data, is_everywhere
 from core.settings.socket_mounts import normal_path
-from manager.queries.nodes import hostname_of
-from manager.queries.paths import checks_paths, tasks_using, users_of, uses_of
-from manager.queries.tasks import host_of, is_live, was_placed
+from manager.rules.nodes import hostname_of
+from manager.rules.paths import checks_paths, tasks_using, users_of, uses_of
+from manager.rules.tasks import host_of, is_live, was_placed
 from manager.state.store import Transaction, View, lookup
 
 

@@ -8,9 +8,9 @@ from pathlib import PurePosixPath
 from core.model import HostPath, Node, NodeState, PathKind, PathState, Volume
 from core.model.paths import is_lost, is_same
 from core.settings.paths import holds_data, may_be_created
-from manager.queries.nodes import hostname_of, is_usable
-from manager.queries.paths import Use, checks_paths, state_on, tasks_using, uses_of
-from manager.queries.tasks import is_live, satisfies
+from manager.rules.nodes import hostname_of, is_usable
+from manager.rules.paths import Use, checks_paths, state_on, tasks_using, uses_of
+from manager.rules.tasks import is_live, satisfies
 from manager.state.store import View
 from manager.storage.volumes.homes import may_have_written
 

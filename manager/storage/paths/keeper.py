@@ -6,8 +6,8 @@ from dataclasses import replace
 from core.ids import IdSource
 from core.model import Cluster, HostPath, HostPathSpec, Node, Service, Task, TaskSpec, TaskState
 from manager.orchestrator.moves import move_if_needed
-from manager.queries.nodes import node_changed
-from manager.queries.paths import changed_paths, tasks_using, users_of
+from manager.rules.nodes import node_changed
+from manager.rules.paths import changed_paths, tasks_using, users_of
 from manager.state.store import Event, Transaction
 from manager.state.store.kinds import paths_in
 from manager.state.worklist import Worklist

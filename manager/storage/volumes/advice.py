@@ -8,10 +8,10 @@ from core.model import Availability, BackupTarget, Node, NodeState, Volume, Volu
 from core.model.volumes import STANDBY
 from core.settings.volumes import BackupState
 from core.words import pluralize
-from manager.queries import members
-from manager.queries.bindings import leaves_with_drain
-from manager.queries.nodes import hostname_of, is_silent, name_of_node
-from manager.queries.teams import team_of
+from manager.rules import members
+from manager.rules.bindings import leaves_with_drain
+from manager.rules.nodes import hostname_of, is_silent, name_of_node
+from manager.rules.teams import team_of
 from manager.state.store import View
 from manager.storage.volumes.homes import backup_state, is_missing, rejoined_home
 

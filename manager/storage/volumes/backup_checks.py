@@ -7,7 +7,7 @@ from core.ids import IdSource
 from core.levels import LEVEL_0_4
 from core.model import BackupCheck, Node, NodeState, Role, Volume, VolumeJobKind
 from core.settings.volumes import BACKUP_CHECKS, RESTIC, settings_of
-from manager.queries.nodes import has_feature, hostname_of
+from manager.rules.nodes import has_feature, hostname_of
 from manager.state.store import View
 from manager.state.store.level import level_of
 from manager.storage.volumes.homes import is_checked

@@ -21,11 +21,11 @@ from core.model import (
 )
 from core.model.volumes import LATEST, STANDBY
 from core.settings.volumes import HOMES, RESTIC, RSYNC, check_labels, check_name, is_name, parse_min_keep, settings_of
-from manager.queries import members
-from manager.queries.bindings import claimants, policy_of, present, users_of
-from manager.queries.nodes import has_feature, hostname_of, is_usable
-from manager.queries.tasks import is_dead, is_live
-from manager.queries.teams import team_of
+from manager.rules import members
+from manager.rules.bindings import claimants, policy_of, present, users_of
+from manager.rules.nodes import has_feature, hostname_of, is_usable
+from manager.rules.tasks import is_dead, is_live
+from manager.rules.teams import team_of
 from manager.state.store import Transaction, View, lookup
 from manager.storage.target_secrets import check_credentials
 from manager.storage.volumes import advice, homes, partners, runs, transfers

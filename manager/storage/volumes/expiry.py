@@ -8,7 +8,7 @@ from core.model import BackupSnapshot, BackupTarget, Volume
 from core.settings.retention import History, Retention, expired_together
 from core.settings.volumes import TEAMS_MIN_KEEP, BackupPlan, Settings, settings_of
 from core.units import format_duration
-from manager.queries.teams import team_of
+from manager.rules.teams import team_of
 from manager.state.store import View
 from manager.storage.volumes import partners
 from manager.storage.volumes.runs import due_time

@@ -5,9 +5,9 @@ from collections.abc import Iterator, Sequence
 from core.model import Service, ServiceMode, Task, TaskState, Volume
 from core.settings.volumes import PLACEMENT, SHARING, Policy
 from core.words import shortened
-from manager.queries.bindings import users_of
-from manager.queries.data import abandoned_volumes, data_mounts, unbound_data
-from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind
+from manager.finding import Code, Finding, Severity, Subject, SubjectKind
+from manager.rules.bindings import users_of
+from manager.rules.data import abandoned_volumes, data_mounts, unbound_data
 from manager.state.store import View
 from manager.storage.volumes import problems
 

@@ -19,9 +19,9 @@ from core.model import (
     VolumeSpec,
 )
 from core.settings.volumes import HOMES, BackupState, Policy
-from manager.queries.bindings import Binding, present, slots_using, tasks_using
-from manager.queries.nodes import has_feature, hostname_of, is_usable
-from manager.queries.tasks import in_order, is_live, was_evicted
+from manager.rules.bindings import Binding, present, slots_using, tasks_using
+from manager.rules.nodes import has_feature, hostname_of, is_usable
+from manager.rules.tasks import in_order, is_live, was_evicted
 from manager.state.store import View
 
 OTHER_COPY = "has another volume of this name"

@@ -19,7 +19,7 @@ from core.model import (
 )
 from core.settings.stops import StopReason
 from manager.orchestrator.moves import move_if_needed
-from manager.queries.bindings import (
+from manager.rules.bindings import (
     Binding,
     bindings_of,
     can_bind,
@@ -31,12 +31,12 @@ from manager.queries.bindings import (
     tasks_using,
     users_of,
 )
-from manager.queries.mounts import mounted_by
-from manager.queries.nodes import hostname_of, node_changed
-from manager.queries.releases import pending_backups, services_of
-from manager.queries.sidecars import main_task_of
-from manager.queries.tasks import holds_slot, is_live, neighbours, spec_changed, successor
-from manager.queries.update_order import is_safe
+from manager.rules.mounts import mounted_by
+from manager.rules.nodes import hostname_of, node_changed
+from manager.rules.releases import pending_backups, services_of
+from manager.rules.sidecars import main_task_of
+from manager.rules.tasks import holds_slot, is_live, neighbours, spec_changed, successor
+from manager.rules.update_order import is_safe
 from manager.state.store import Event, EventKind, Transaction, View
 from manager.state.store.level import level_of
 from manager.state.worklist import Timers, Worklist

@@ -18,11 +18,11 @@ from core.model import (
 from core.model.volumes import INCOMING, LATEST, STANDBY
 from core.settings.labels import TEAM
 from core.settings.volumes import BACKUP, BACKUP_BEFORE, own_labels, parse_min_keep, settings_of
-from manager.queries.bindings import tasks_using, users_of
-from manager.queries.paths import orders_of
-from manager.queries.stopped import is_stopped
-from manager.queries.tasks import is_live
-from manager.queries.teams import team_of
+from manager.rules.bindings import tasks_using, users_of
+from manager.rules.paths import orders_of
+from manager.rules.stopped import is_stopped
+from manager.rules.tasks import is_live
+from manager.rules.teams import team_of
 from manager.state.store import View
 from manager.storage.volumes.expiry import min_keep_of
 from manager.storage.volumes.transfers import job_id, sender_kind, status_of

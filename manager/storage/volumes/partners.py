@@ -13,9 +13,9 @@ from core.model import BackupSnapshot, CopyKind, Node, Volume, VolumeAction, Vol
 from core.model.volumes import LATEST, STANDBY
 from core.settings.retention import MAX_SNAPSHOTS
 from core.settings.volumes import PARTNERS, BackupMode, Settings, settings_of
-from manager.queries.bindings import used_together, users_of
-from manager.queries.nodes import has_feature
-from manager.queries.teams import team_of
+from manager.rules.bindings import used_together, users_of
+from manager.rules.nodes import has_feature
+from manager.rules.teams import team_of
 from manager.state.store import View, lookup
 from manager.state.store.level import level_of
 from manager.storage.volumes import advice

@@ -6,12 +6,12 @@ from core.ids import IdSource
 from core.model import Node, Service, Task, TransferStep, Volume, VolumeClaim
 from core.settings.volumes import GROUP
 from manager.allocator.hostnames import name_of
-from manager.queries.bindings import Binding, bindings_of, claimants, must_be_replaced
-from manager.queries.mounts import has_named_volumes
-from manager.queries.nodes import hostname_of
-from manager.queries.tasks import is_dead, is_live
-from manager.queries.teams import team_of
-from manager.queries.update_order import is_safe
+from manager.rules.bindings import Binding, bindings_of, claimants, must_be_replaced
+from manager.rules.mounts import has_named_volumes
+from manager.rules.nodes import hostname_of
+from manager.rules.tasks import is_dead, is_live
+from manager.rules.teams import team_of
+from manager.rules.update_order import is_safe
 from manager.scheduler.bound import Destination
 from manager.state.store import Transaction, View
 from manager.storage.volumes import advice, homes

@@ -23,7 +23,7 @@ from core.model import (
 )
 from core.settings.volumes import SHARING, BackupMode, Policy, Sharing, own_labels, settings_of
 from core.units import format_size
-from manager.queries.bindings import (
+from manager.rules.bindings import (
     Binding,
     bindings_of,
     can_bind,
@@ -36,9 +36,9 @@ from manager.queries.bindings import (
     size_of,
     users_of,
 )
-from manager.queries.mounts import Mounted, has_named_volumes, mounted_by
-from manager.queries.nodes import hostname_of, is_silent, name_of_node
-from manager.queries.tasks import is_live
+from manager.rules.mounts import Mounted, has_named_volumes, mounted_by
+from manager.rules.nodes import hostname_of, is_silent, name_of_node
+from manager.rules.tasks import is_live
 from manager.state.store import View
 from manager.state.store.level import level_of
 from manager.storage.volumes import advice, homes, partners, recovery, transfers

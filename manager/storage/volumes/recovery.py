@@ -9,8 +9,8 @@ from core.model import BackupSnapshot, Node, TransferStep, Volume, VolumeTransfe
 from core.model.volumes import LATEST
 from core.settings.retention import listed
 from core.settings.volumes import RESTIC, settings_of
-from manager.queries.bindings import used_together
-from manager.queries.nodes import hostname_of
+from manager.rules.bindings import used_together
+from manager.rules.nodes import hostname_of
 from manager.state.store import Transaction, View
 from manager.storage.volumes import homes, runs, transfers
 

@@ -9,9 +9,9 @@ from core.errors import FailedPrecondition
 from core.ids import IdSource
 from core.model import TransferStep, Volume, VolumeTransfer
 from core.settings.volumes import RESTIC
-from manager.queries.bindings import users_of
-from manager.queries.team_rules import broken_rules
-from manager.queries.teams import team_of
+from manager.rules.bindings import users_of
+from manager.rules.team_rules import broken_rules
+from manager.rules.teams import team_of
 from manager.state.store import Transaction, View
 from manager.storage.volumes import homes, partners, transfers
 

@@ -23,11 +23,11 @@ from core.settings.retention import MAX_SNAPSHOTS, is_ahead, without_future
 from core.settings.stops import StopReason
 from core.settings.volumes import BACKUP_MODE, RESTIC, RSYNC, BackupPlan, StandbyPlan, settings_of
 from core.units import parse_duration
-from manager.queries import members
-from manager.queries.bindings import claimants
-from manager.queries.nodes import hostname_of, is_lost, is_usable, must_leave, name_of_node
-from manager.queries.tasks import is_live
-from manager.queries.teams import is_open_to
+from manager.rules import members
+from manager.rules.bindings import claimants
+from manager.rules.nodes import hostname_of, is_lost, is_usable, must_leave, name_of_node
+from manager.rules.tasks import is_live
+from manager.rules.teams import is_open_to
 from manager.state.store import Transaction, View, lookup
 from manager.stops.gate import why_users_must_stay
 from manager.stops.guards import Wait

@@ -21,12 +21,12 @@ from core.model import (
 from core.model.volumes import INCOMING
 from core.settings.stops import StopReason
 from core.settings.volumes import HOMES, RSYNC
-from manager.queries import members
-from manager.queries.bindings import claimants, leaves_with_drain, moving_together, tasks_using, users_of
-from manager.queries.mounts import mounted_by
-from manager.queries.nodes import has_feature, hostname_of, is_lost, is_usable, may_return_soon, name_of_node
-from manager.queries.tasks import example_task, is_dead, is_live
-from manager.queries.teams import is_open_to
+from manager.rules import members
+from manager.rules.bindings import claimants, leaves_with_drain, moving_together, tasks_using, users_of
+from manager.rules.mounts import mounted_by
+from manager.rules.nodes import has_feature, hostname_of, is_lost, is_usable, may_return_soon, name_of_node
+from manager.rules.tasks import example_task, is_dead, is_live
+from manager.rules.teams import is_open_to
 from manager.scheduler.verdicts import objections_on
 from manager.state.store import Transaction, View
 from manager.state.store.level import level_of

@@ -2,8 +2,8 @@
 
 from core.model import Availability, Node, NodeState, Task
 from core.versions import FORMER_AVAILABILITY
-from manager.queries.nodes import hostname_of
-from manager.queries.unnamed import data_for
+from manager.rules.nodes import hostname_of
+from manager.rules.unnamed import data_for
 from manager.scheduler.bound import Destination
 from manager.state.store import View
 from manager.storage.volumes.placement import WAITS

@@ -7,11 +7,11 @@ from core.model import MountType, Service, TaskState, VolumeCopy
 from core.settings.labels import STACK
 from core.settings.volumes import is_name, path_as_name
 from core.units import format_size
-from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind
-from manager.queries.nodes import hostname_of, is_usable
-from manager.queries.stopped import is_stopped
-from manager.queries.tasks import is_live
-from manager.queries.unnamed import UnnamedData, data_for, unnamed_data_on, used_data_of
+from manager.finding import Code, Finding, Severity, Subject, SubjectKind
+from manager.rules.nodes import hostname_of, is_usable
+from manager.rules.stopped import is_stopped
+from manager.rules.tasks import is_live
+from manager.rules.unnamed import UnnamedData, data_for, unnamed_data_on, used_data_of
 from manager.state.store import View
 from manager.storage.volumes.advice import age_of, time_of
 

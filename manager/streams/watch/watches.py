@@ -7,7 +7,7 @@ from itertools import islice
 from core.errors import InvalidArgument, Unavailable
 from core.levels import LEVEL_0_6
 from core.model import Service, Task
-from manager.queries.sidecars import is_sidecar
+from manager.rules.sidecars import is_sidecar
 from manager.state.store import Commit, Kind, Store
 from manager.state.store.level import level_of
 from manager.streams.watch.history import Changes, History

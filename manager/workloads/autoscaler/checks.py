@@ -13,8 +13,8 @@ from core.settings.routes import route_fields
 from core.settings.service import settings_of
 from core.settings.sidecars import SIDECAR_OF
 from core.settings.volumes import PLACEMENT, Policy
-from manager.queries.bindings import bindings_of, can_bind, own_slots
-from manager.queries.tasks import replicas_of
+from manager.rules.bindings import bindings_of, can_bind, own_slots
+from manager.rules.tasks import replicas_of
 from manager.state.store import View
 from manager.state.store.level import TooNew, level_of
 from manager.workloads.autoscaler.decision import idle_loads

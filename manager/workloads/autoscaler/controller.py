@@ -11,11 +11,11 @@ from core.model.autoscale import AutoscaleStatus, Load
 from core.settings.autoscale import READY_AFTER, Autoscale, Hold, Metric
 from core.settings.service import settings_of
 from manager.orchestrator.update_status import is_under_way
-from manager.queries.clients import has_active_version, is_switching
-from manager.queries.conditions import RUNS, condition_of
-from manager.queries.tasks import counts_as_running, is_live, replicas_of
 from manager.routing.settings import router_service
 from manager.routing.traffic import Traffic
+from manager.rules.clients import has_active_version, is_switching
+from manager.rules.conditions import RUNS, condition_of
+from manager.rules.tasks import counts_as_running, is_live, replicas_of
 from manager.state.store import Event, Transaction, View
 from manager.state.store.level import level_of
 from manager.state.store.transaction import PENDING

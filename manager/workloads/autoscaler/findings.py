@@ -8,8 +8,8 @@ from core.settings.autoscale import DOWN_AFTER, FAMILY, LABEL, READY_AFTER, Auto
 from core.settings.label_families import InvalidLabel
 from core.settings.routes import ROUTER_NAME
 from core.units import format_duration
-from manager.queries.finding import Code, Finding, Remedy, Severity, whole_seconds
-from manager.queries.tasks import replicas_of
+from manager.finding import Code, Finding, Remedy, Severity, whole_seconds
+from manager.rules.tasks import replicas_of
 from manager.workloads.autoscaler.decision import idle_loads
 
 _NEED_ATTENTION = (Hold.MAXIMUM, Hold.UNPLACED)

@@ -10,7 +10,7 @@ from core.logs import logger
 from core.settings.autoscale import Metric
 from core.settings.service import settings_of
 from core.transport.streams import Stream
-from manager.queries.conditions import RUNS, condition_of
+from manager.rules.conditions import RUNS, condition_of
 from manager.state.store import Commit, Store, View
 from manager.workloads.autoscaler.readings import PERIOD, NodeReport, Readings, TaskLoad, labelled_services
 from proto.streams_pb2 import StreamRequest

@@ -12,7 +12,7 @@ from core.clock import SECOND
 from core.errors import NotFound, PyswarmError, Unauthenticated
 from core.levels import LEVEL
 from core.model import Token, TokenChange, User
-from manager.queries.teams import gateway_of
+from manager.rules.teams import gateway_of
 from manager.state.store import View
 from manager.teams.rights import losses, rights_of
 from manager.teams.users import ID_LENGTH, TOKEN_LIFETIME, InvalidToken, digest_of, find_token

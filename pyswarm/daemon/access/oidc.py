@@ -9,7 +9,7 @@ from aiohttp import web
 from core.clock import SECOND
 from core.errors import InvalidArgument, NotFound, Unauthenticated
 from core.model import GatewaySpec, Token, TokenChange, User
-from manager.queries.teams import gateway_of
+from manager.rules.teams import gateway_of
 from manager.state.store import View
 from manager.teams.oidc import find_by_account, find_job, find_person, subject_of
 from manager.teams.users import digest_of

@@ -13,8 +13,8 @@ from core.clock import SECOND
 from core.errors import FailedPrecondition
 from core.model import Certificate, GatewaySpec
 from core.model.certificates import ROOT
-from manager.queries.teams import gateway_of
 from manager.routing.certificates.internal import issue_leaf
+from manager.rules.teams import gateway_of
 from pyswarm.common.gateway import GATEWAY_USER, INTERNAL_NAME
 from pyswarm.daemon.access.app import make_users_app
 from pyswarm.daemon.access.logins import SESSIONS

@@ -11,7 +11,7 @@ from core.clock import SECOND
 from core.errors import NotFound
 from core.model import Task, TaskState, Volume
 from manager.control.filters import has_labels
-from manager.queries.tasks import counts_as_running
+from manager.rules.tasks import counts_as_running
 from manager.state.store import View
 from pyswarm.common.durations import duration_in_words
 from pyswarm.common.http import json_response

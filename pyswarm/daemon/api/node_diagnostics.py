@@ -16,8 +16,8 @@ from core.words import pluralize, shortened
 from manager.control import ControlApi
 from manager.diagnosis import Code, Finding, Severity, in_order
 from manager.diagnosis.containers import SEARCHED_LINES, quoted, with_facts
-from manager.queries.finding import CLUSTER
-from manager.queries.tasks import is_dead
+from manager.finding import CLUSTER
+from manager.rules.tasks import is_dead
 from proto.streams_pb2 import ContainerFacts, FactsRequest, StreamRequest
 from pyswarm.daemon.node_api import NodeStreams
 

@@ -4,8 +4,8 @@ from aiohttp import web
 
 from core.errors import FailedPrecondition, InvalidArgument
 from core.model import Service, ServiceSpec
-from manager.queries.logins import login_of, with_login
-from manager.queries.teams import keeps_credentials
+from manager.rules.logins import login_of, with_login
+from manager.rules.teams import keeps_credentials
 from manager.transactions.logins import changes_no_setting
 from pyswarm.daemon.http.request import node_of
 from pyswarm.daemon.wire.registry_auth import HEADER, checked_credentials, has_login

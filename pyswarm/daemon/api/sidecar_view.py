@@ -5,7 +5,7 @@ from dataclasses import replace
 from aiohttp import web
 
 from core.model import Service
-from manager.queries.sidecars import is_sidecar, main_of
+from manager.rules.sidecars import is_sidecar, main_of
 from pyswarm.daemon.http.request import node_of
 
 

@@ -13,11 +13,11 @@ from core.backoff import Backoff
 from core.errors import NotFound
 from core.model import Notification, Notifier, Role
 from manager.diagnosis.cluster import merged
+from manager.finding import Finding
 from manager.notifications.causes import problems_in
 from manager.notifications.damping import Damping
 from manager.notifications.notifiers import drop_first, record_attempt, with_losses, with_news
 from manager.notifications.retries import Outcome, Retries
-from manager.queries.finding import Finding
 from manager.server.manager import Manager
 from manager.state.store import Transaction, View
 from pyswarm.daemon.findings import findings_of, findings_of_team

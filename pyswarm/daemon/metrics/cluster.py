@@ -11,12 +11,12 @@ from core.model import NodeState, Service, ServiceMode, TaskState, UpdateState
 from core.settings.labels import STACK
 from manager.control import TaskCounts
 from manager.networks.encryption_problems import unreachable_peers
-from manager.queries import members
-from manager.queries.conditions import serving_tasks
-from manager.queries.impairments import impairment_of
-from manager.queries.pressure import shortages_of
-from manager.queries.sidecars import main_of
-from manager.queries.tasks import is_dead, is_wanted, newest
+from manager.rules import members
+from manager.rules.conditions import serving_tasks
+from manager.rules.impairments import impairment_of
+from manager.rules.pressure import shortages_of
+from manager.rules.sidecars import main_of
+from manager.rules.tasks import is_dead, is_wanted, newest
 from manager.state.store import View
 from pyswarm.daemon.task_lookup import hostname
 

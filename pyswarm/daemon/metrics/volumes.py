@@ -8,7 +8,7 @@ from prometheus_client.metrics_core import Metric
 from core.clock import SECOND
 from core.model import HostPath, NodeState, Volume
 from core.settings.volumes import Policy, settings_of
-from manager.queries.bindings import policy_of
+from manager.rules.bindings import policy_of
 from manager.state.store import View
 from manager.storage.volumes.homes import OTHER_COPY, is_missing, report_of
 from manager.storage.volumes.runs import interval_at, is_overdue

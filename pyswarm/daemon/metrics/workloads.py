@@ -13,7 +13,7 @@ from core.settings.autoscale import Autoscale
 from core.settings.cron import is_overdue
 from core.settings.labels import STACK
 from core.settings.service import settings_of
-from manager.queries.tasks import replicas_of
+from manager.rules.tasks import replicas_of
 from manager.workloads.autoscaler.decision import idle_loads
 
 _LABELS = ("service_name", "stack")

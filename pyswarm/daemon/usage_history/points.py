@@ -7,10 +7,10 @@ from core.clock import SECOND
 from core.model import Release, Volume
 from core.model.traffic import RouteCounts
 from core.settings.releases import State
+from manager.finding import OF_HOSTS, Code, Finding, SubjectKind
 from manager.notifications.causes import is_urgent_finding
-from manager.queries.bindings import users_of
-from manager.queries.finding import OF_HOSTS, Code, Finding, SubjectKind
-from manager.queries.releases import changed_services, services_of
+from manager.rules.bindings import users_of
+from manager.rules.releases import changed_services, services_of
 from manager.state.store import View
 from proto.usage_pb2 import UsageMark, UsageMinute, UsagePoint
 from pyswarm.common import api

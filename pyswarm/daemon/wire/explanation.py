@@ -5,8 +5,8 @@ from collections.abc import Iterable, Sequence
 from core.model import Explanation, NodeVerdict, Service, ServiceMode
 from manager.diagnosis import Finding
 from manager.diagnosis.status import ServiceStatus, Slot
-from manager.queries.images import last_fetch
-from manager.queries.tasks import is_dead
+from manager.rules.images import last_fetch
+from manager.rules.tasks import is_dead
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_zero
 

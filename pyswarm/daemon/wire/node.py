@@ -6,8 +6,8 @@ from core.errors import InvalidArgument
 from core.model import ManagerStatus, Node, NodeDescription, NodeSpec
 from core.model.tunnels import USERSPACE, WIREGUARD
 from core.settings.port_handover import STILL_BOUND, TAKEN_OVER
-from manager.queries.impairments import impairment_text
-from manager.queries.pressure import shortages_of
+from manager.rules.impairments import impairment_text
+from manager.rules.pressure import shortages_of
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_none, omit_zero
 from pyswarm.daemon.wire.fields import Fields

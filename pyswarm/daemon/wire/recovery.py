@@ -2,8 +2,8 @@
 
 from core.model import HostPath, Image
 from core.settings.routes import is_router
-from manager.queries.bindings import unbound_volumes
-from manager.queries.nodes import hostname_of
+from manager.rules.bindings import unbound_volumes
+from manager.rules.nodes import hostname_of
 from manager.storage.volumes.commands import check_url
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_zero

@@ -15,9 +15,9 @@ from core.model import (
 from core.model.releases import Origin, ReleaseInputs, StatedUpdate
 from core.model.requests import Evidence, Regression
 from core.settings.releases import ACTIVE, NO_LIMIT, Action, Revert
-from manager.queries.releases import restore_commands, unpacked
-from manager.queries.worse_paths import kept_paths
 from manager.releases.plan.release import about_service, with_credentials
+from manager.rules.releases import restore_commands, unpacked
+from manager.rules.worse_paths import kept_paths
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_none, omit_zero
 from pyswarm.daemon.wire.fields import Fields

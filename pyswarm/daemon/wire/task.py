@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from core.model import ContainerStatus, Network, Readiness, Task
 from core.settings import kills
-from manager.queries.clients import is_canary_task
+from manager.rules.clients import is_canary_task
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_none, omit_zero
 from pyswarm.daemon.wire.endpoint import show_ports

@@ -22,8 +22,8 @@ from core.model import (
     VolumeTransfer,
 )
 from core.settings.volumes import BackupPlan, StandbyPlan, settings_of
-from manager.queries import bindings
-from manager.queries.nodes import name_of_node
+from manager.rules import bindings
+from manager.rules.nodes import name_of_node
 from manager.state.store import View
 from manager.storage.volumes import partners, problems, transfers
 from manager.storage.volumes.homes import backup_state

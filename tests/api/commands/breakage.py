@@ -7,7 +7,7 @@ from typing import Any
 
 from core.clock import SECOND
 from core.model import ContainerStatus, LogLine, Service, Task, TaskState, TaskStatus
-from manager.queries.tasks import is_live
+from manager.rules.tasks import is_live
 from manager.state.store import Transaction
 from proto.streams_pb2 import ContainerFacts, StreamFrame, StreamRequest
 from tests.support.commands.pyswarm_cli import PyswarmCli

@@ -17,7 +17,7 @@ from core.model import (
     VolumeCommand,
     VolumeCopy,
 )
-from manager.queries.tasks import is_live
+from manager.rules.tasks import is_live
 from tests.support.memory.volume_agents import VolumeAgents
 
 SHOP = """

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from core.clock import SECOND
 from core.model import Token, User
-from manager.queries.finding import Code
+from manager.finding import Code
 
 DAY = 24 * 3600 * SECOND
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from core.docker.images import registry_of
-from manager.queries.logins import login_of
+from manager.rules.logins import login_of
 from tests.api.stacks.deployments import copy_files, two_clusters
 from tests.support.commands.docker_cli import DockerCli
 from tests.support.commands.pyswarm_cli import PyswarmCli

@@ -10,7 +10,7 @@ import pytest
 
 from core.model import UpdateState, UpdateStatus
 from core.settings.labels import STACK
-from manager.queries.tasks import replicas_of
+from manager.rules.tasks import replicas_of
 from manager.state.store import Store, Transaction
 from pyswarm.cli.stack.plan import CHANGES
 from tests.support.commands.docker_cli import Result

@@ -3,7 +3,7 @@
 import pytest
 
 from core.model import Node
-from manager.queries import paths
+from manager.rules import paths
 from tests.sim.manager.test_cluster_sim import seeds
 from tests.support.cluster_sim.path_run import NETWORK, PathSimulation
 

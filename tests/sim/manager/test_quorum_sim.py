@@ -15,6 +15,6 @@ def test_no_action_takes_a_member_that_the_quorum_needs(seed: int) -> None:
 
 
 def test_simulation_notices_a_missing_guard(monkeypatch) -> None:
-    monkeypatch.setattr("manager.queries.members.why_needed", lambda view, task: "")
+    monkeypatch.setattr("manager.rules.members.why_needed", lambda view, task: "")
     with pytest.raises(AssertionError, match="leaves only"):
         QuorumSimulation(0).run(60)

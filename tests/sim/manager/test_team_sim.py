@@ -13,7 +13,7 @@ import pytest
 
 from core.errors import PermissionDenied
 from core.model import Quota, Service, Team, TeamSpec
-from manager.queries.tasks import replicas_of
+from manager.rules.tasks import replicas_of
 from manager.state.store import Commit
 from tests.sim.manager.test_cluster_sim import seeds
 from tests.support.cluster_sim.autoscale_run import AutoscaleSimulation, AutoscaleUsers

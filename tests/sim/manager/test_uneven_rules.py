@@ -9,7 +9,7 @@ from core.model import ClusterTime
 from core.settings.retention import Retention
 from identity import root
 from identity.credentials import Credentials
-from manager.queries import nodes
+from manager.rules import nodes
 from manager.server.timekeeping import Timekeeper
 from manager.state.store import store
 from manager.transactions import services

@@ -10,7 +10,7 @@ from random import Random
 from core.clock import SECOND
 from core.model import CronResult, Node, NodeState, Placement, RestartPolicy, Service, ServiceMode, ServiceSpec, Task
 from core.settings.cron import CRON
-from manager.queries.waits import may_still_run
+from manager.rules.waits import may_still_run
 from manager.state.store import Commit, EventKind
 from tests.support.cluster_sim import images
 from tests.support.cluster_sim.failures import Failures, end_failures

@@ -6,9 +6,9 @@ from random import Random
 
 from core.clock import MILLISECOND
 from core.model.tunnels import ConversionStage
-from manager.queries.encryption import conversion_stage
-from manager.queries.ingress_network import create_ingress_network
-from manager.queries.nodes import is_lost
+from manager.rules.encryption import conversion_stage
+from manager.rules.ingress_network import create_ingress_network
+from manager.rules.nodes import is_lost
 from manager.state.store import Transaction
 from manager.transactions.cluster import Rotations, update_cluster
 from manager.transactions.networks import remove_network

@@ -10,7 +10,7 @@ from core.model.secrets_and_configs import key_of, references_of
 from core.settings.stops import StopReason
 from core.settings.volumes import without_volume_settings
 from manager.orchestrator.ordered import waits_for_slot
-from manager.queries.bindings import exclusive_volumes
+from manager.rules.bindings import exclusive_volumes
 from manager.state.store import Commit, Event, EventKind, slot_of
 from tests.support.cluster_sim.updates import UpdateProgress, config_of, is_good, is_usable
 from tests.support.cluster_sim.volume_rules import is_stopped_for_volume, waits_for_move

@@ -7,10 +7,10 @@ from random import Random
 
 from core.clock import SECOND
 from core.model import Availability, NodeState, Notification, Notifier, NotifierSpec
+from manager.finding import Finding
 from manager.notifications.causes import problems_in
 from manager.notifications.damping import Damping
 from manager.notifications.notifiers import record_attempt, with_news
-from manager.queries.finding import Finding
 from manager.state.store import Transaction
 from tests.support.cluster_sim.world import World
 

@@ -1,8 +1,8 @@
 """Checks that ordered services start upwards, and are updated downwards."""
 
 from core.model import Service, Task, TaskState, UpdateState
-from manager.queries.tasks import is_dirty
-from manager.queries.update_order import is_ordered
+from manager.rules.tasks import is_dirty
+from manager.rules.update_order import is_ordered
 from manager.state.store import Commit, Event, Store
 from tests.support.cluster_sim.log_rules import is_live
 from tests.support.cluster_sim.updates import replacements

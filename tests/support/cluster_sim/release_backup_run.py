@@ -8,8 +8,8 @@ from dataclasses import replace
 
 from core.model import BackupTarget, BackupTargetSpec, Release, SecretSpec, Service, ServiceSpec, Volume
 from core.settings.releases import Action
-from manager.queries.releases import changed_services
 from manager.releases.backups import BackupFailed
+from manager.rules.releases import changed_services
 from manager.state.store import Commit, EventKind, Transaction
 from manager.transactions import secrets_and_configs
 from tests.support.cluster_sim import images

@@ -16,10 +16,10 @@ from core.settings.releases import State
 from core.settings.service import settings_of
 from manager.networks.ingress_state import IngressTable
 from manager.networks.network_state import NetworkTable
-from manager.queries.nodes import is_lost
-from manager.queries.releases import is_past_watch, newest_release, releases_of, services_of
 from manager.releases.switch.steps import monitor_end
 from manager.routing.router_state import RouterTable
+from manager.rules.nodes import is_lost
+from manager.rules.releases import is_past_watch, newest_release, releases_of, services_of
 from manager.state.store import Commit, EventKind, Store
 from tests.support.cluster_sim.log_rules import is_live
 

@@ -25,7 +25,8 @@ from core.model import (
     UpdateConfig,
 )
 from core.settings.releases import ACTIVE, Revert, State
-from manager.queries.releases import (
+from manager.releases.steps import cancel_release
+from manager.rules.releases import (
     active_release,
     changed_services,
     has_mark,
@@ -34,8 +35,7 @@ from manager.queries.releases import (
     services_of,
     unpacked,
 )
-from manager.queries.waits import may_still_run
-from manager.releases.steps import cancel_release
+from manager.rules.waits import may_still_run
 from manager.state.store import Commit, EventKind
 from tests.support.cluster_sim import images
 from tests.support.cluster_sim.agent import HeldTask, SimAgent

@@ -29,9 +29,9 @@ from core.model.routes import Route
 from core.settings import ready, updates
 from core.settings.releases import Revert
 from core.settings.routes import route_labels
-from manager.queries.releases import services_of
 from manager.routing.router_commands import update_router
 from manager.routing.settings import router_of
+from manager.rules.releases import services_of
 from manager.state.store import Commit, Transaction
 from manager.transactions.canary_checks import promote_service
 from manager.transactions.networks import create_network

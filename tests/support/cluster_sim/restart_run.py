@@ -11,8 +11,8 @@ from contextlib import suppress
 from core.errors import FailedPrecondition, ServiceRefused
 from core.model import Service
 from core.settings.releases import State
-from manager.queries.releases import has_mark, newest_release
 from manager.routing.maintenance import end_maintenance, start_maintenance
+from manager.rules.releases import has_mark, newest_release
 from manager.state.store import Commit, EventKind
 from tests.support.cluster_sim.release_switch_run import SwitchSimulation
 from tests.support.memory.small_cluster import Writer

@@ -25,7 +25,7 @@ from core.model import (
 from core.model.secrets_and_configs import key_of, references_of
 from core.settings.routes import is_router
 from core.settings.volumes import without_volume_settings
-from manager.queries.waits import is_migration
+from manager.rules.waits import is_migration
 from manager.state.store import Commit, EventKind, Slot, slot_of
 from tests.support.cluster_sim import images
 from tests.support.cluster_sim.log_rules import holds_slot, is_live, is_rebalanced

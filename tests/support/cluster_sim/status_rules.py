@@ -11,7 +11,7 @@ from core.model import Availability, ManagerStatus, Node, NodeState, Reachabilit
 from manager.diagnosis import RouteCheck, status_of
 from manager.diagnosis.cluster import completed, merged, of_objects
 from manager.diagnosis.risks import risks_of
-from manager.queries.finding import Code, Finding, Severity, SubjectKind
+from manager.finding import Code, Finding, Severity, SubjectKind
 from manager.state.store import Commit
 from tests.support.cluster_sim.world import World
 

@@ -11,9 +11,9 @@ from contextlib import suppress
 from core.errors import FailedPrecondition, NotFound
 from core.model import Task
 from core.settings.stops import StopReason
-from manager.queries.conditions import serves
-from manager.queries.tasks import is_live
 from manager.releases.stopping import start_services, stop_services
+from manager.rules.conditions import serves
+from manager.rules.tasks import is_live
 from tests.support.cluster_sim.release_run import ReleaseSimulation
 
 

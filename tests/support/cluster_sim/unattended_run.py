@@ -5,7 +5,7 @@ from random import Random
 
 from core.clock import SECOND
 from core.model import Availability
-from manager.queries.finding import SubjectKind
+from manager.finding import SubjectKind
 from tests.support.cluster_sim.backup_rules import BackupRules
 from tests.support.cluster_sim.message_rules import MessageRules
 from tests.support.cluster_sim.run import FAILURE_SECONDS, Simulation

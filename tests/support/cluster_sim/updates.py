@@ -9,8 +9,8 @@ from dataclasses import replace
 from core.model import Availability, Node, NodeState, Service, Task, TaskState, UpdateConfig, UpdateOrder, UpdateState
 from core.settings.canary import valid_canary
 from manager.orchestrator.ordered import waits_for_slot
-from manager.queries.tasks import satisfies
-from manager.queries.update_order import is_ordered
+from manager.rules.tasks import satisfies
+from manager.rules.update_order import is_ordered
 from manager.state.store import Event, EventKind, Slot, Store, slot_of
 from tests.support.cluster_sim.volume_rules import is_stopped_for_volume
 

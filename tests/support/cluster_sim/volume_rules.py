@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 from core.clock import SECOND
 from core.model import Availability, BackupTarget, Node, Task, TaskState, TransferStep, Volume, VolumeJob, VolumeJobKind
 from core.settings.volumes import MOVE_ON_DRAIN, BackupState, Policy, settings_of
-from manager.queries.bindings import claimants, policy_of
-from manager.queries.tasks import is_live
+from manager.rules.bindings import claimants, policy_of
+from manager.rules.tasks import is_live
 from manager.state.store import Commit, EventKind, View
 from manager.storage.volumes import problems
 from manager.storage.volumes.homes import backup_state

@@ -27,7 +27,7 @@ from core.model import (
 from core.model.volumes import STANDBY
 from core.settings.volumes import BACKUP, BACKUP_MODE, MOVE_ON_DRAIN, PLACEMENT, SHARING, BackupMode, Policy, Sharing
 from core.settings.volumes import STANDBY as STANDBY_LABEL
-from manager.queries.update_order import ORDERED
+from manager.rules.update_order import ORDERED
 from manager.state.store import Transaction
 from manager.storage.volumes import commands
 from manager.transactions import secrets_and_configs

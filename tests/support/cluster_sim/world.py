@@ -14,7 +14,7 @@ from core.model import BackupSnapshot, GenericResource, Node, NodeDescription, N
 from core.model.tunnels import WIREGUARD
 from core.settings.volumes import BACKUP_CHECKS, HOMES, PARTNERS, RESTIC, RSYNC
 from manager.dispatcher.nodes import Machine, register, set_state
-from manager.queries.ingress_network import create_ingress_network
+from manager.rules.ingress_network import create_ingress_network
 from manager.state.store import Commit, EventKind
 from manager.storage.feed import concerned_nodes
 from manager.transactions.nodes import forget_node

@@ -1,7 +1,7 @@
 """Steps of the leader's system clock, and cold starts, for a `SmallCluster`. Its `now` is the cluster's time."""
 
 from core.clock import SECOND
-from manager.queries.cluster_time import cluster_time
+from manager.rules.cluster_time import cluster_time
 from manager.server.timekeeping import Timekeeper
 from tests.support.memory.small_cluster import SmallCluster
 

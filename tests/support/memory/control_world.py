@@ -25,7 +25,7 @@ from core.model import (
     TaskStatus,
 )
 from manager.control import Control
-from manager.queries.tasks import iteration_of
+from manager.rules.tasks import iteration_of
 from raft import Member
 from tests.support.fakes.clock import ManualClock
 from tests.support.memory.one_manager import OneManager

@@ -5,7 +5,7 @@ from dataclasses import replace
 from core.model import ServiceSpec, TaskState, UpdateState
 from core.settings.sidecars import SHARES, SIDECAR_OF
 from manager.orchestrator.update_status import state_of
-from manager.queries.tasks import is_live
+from manager.rules.tasks import is_live
 from tests.support.memory.small_cluster import SmallCluster, spec
 
 

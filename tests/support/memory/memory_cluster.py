@@ -45,10 +45,10 @@ from manager.controllers import new_controllers
 from manager.images.holders import copying
 from manager.images.keeper import ImageKeeper
 from manager.images.orders import record_status
-from manager.queries.ingress_network import create_ingress_network
 from manager.releases.controller import LEADER_GRACE, ReleaseSupervisor
 from manager.releases.trial_supervisor import TrialSupervisor
 from manager.routing.traffic import ServiceTraffic
+from manager.rules.ingress_network import create_ingress_network
 from manager.scheduler.memory import UNMEASURED, MemoryUse
 from manager.state.controller_runner import ControllerRunner
 from manager.state.replicator import Replicator

@@ -7,10 +7,10 @@ from core.levels import LEVEL
 from core.model import EndpointSpec, PortConfig, Role, Service, ServiceSpec
 from core.model.routes import Route
 from core.settings.routes import route_labels
-from manager.queries.ingress_network import create_ingress_network
 from manager.routing.image import IMAGE_NAME, Build, default_image, set_default_image
 from manager.routing.router_commands import update_router
 from manager.routing.settings import router_of, router_service
+from manager.rules.ingress_network import create_ingress_network
 from tests.support.memory.small_cluster import SmallCluster, spec
 from tests.support.memory.stage import make_node
 from tests.support.memory.stored_images import image_spec, report_copies

@@ -9,7 +9,7 @@ from core.clock import SECOND
 from core.errors import Unavailable
 from core.model import Meta, Release, ReleaseOptions, VolumeTransfer
 from core.model.traffic import RouteCounts
-from manager.queries.finding import Code, Finding, Severity
+from manager.finding import Code, Finding, Severity
 from manager.state.store import Store
 from proto.usage_pb2 import UsageMinute, UsagePoint
 from pyswarm.daemon.usage_history import recorder

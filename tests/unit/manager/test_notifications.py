@@ -33,10 +33,10 @@ from core.settings.labels import STACK
 from manager.diagnosis import status_of
 from manager.diagnosis.cluster import merged, of_objects
 from manager.dispatcher.nodes import Machine, register, set_state
+from manager.finding import Code, Finding, Severity, Subject, SubjectKind, subject_of
 from manager.notifications.causes import Problem, problems_in
 from manager.notifications.damping import Damping
 from manager.notifications.notifiers import MOST_QUEUED, of_notifiers, record_attempt, with_losses, with_news
-from manager.queries.finding import Code, Finding, Severity, Subject, SubjectKind, subject_of
 from tests.support.memory.small_cluster import spec
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 from worker.executor.containers import OUT_OF_MEMORY

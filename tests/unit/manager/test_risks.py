@@ -28,7 +28,7 @@ from core.settings.routes import route_labels
 from core.settings.volumes import BACKUP
 from core.versions import FORMER_AVAILABILITY
 from manager.diagnosis.risks import risks_of
-from manager.queries.finding import Code, Finding
+from manager.finding import Code, Finding
 from tests.support.memory.small_cluster import SmallCluster, spec
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 from tests.unit.manager.storage.test_volume_copies import back_up

@@ -11,7 +11,7 @@ from manager.diagnosis import Code, Severity, of_service
 from manager.diagnosis.nodes import of_nodes
 from manager.diagnosis.shares import CHECK_THE_SERVER
 from manager.diagnosis.tasks import assigned
-from manager.queries.clients import is_reachable
+from manager.rules.clients import is_reachable
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 
 SHARE = mount("uploads", options={"type": "nfs"})

@@ -32,8 +32,8 @@ from core.model import (
 )
 from core.model.router_settings import AcmeSettings
 from core.text import printable
-from manager.queries.tasks import ended_by_itself, is_dead, is_wanted, iteration_of
 from manager.routing.certificates.acme.failure import Cause, Failure
+from manager.rules.tasks import ended_by_itself, is_dead, is_wanted, iteration_of
 from manager.state.replicator import Replicator
 from manager.state.store import Commit, Store, Transaction
 

@@ -2,7 +2,7 @@
 
 from aiohttp import web
 
-from manager.queries.variables import undeployed_variables
+from manager.rules.variables import undeployed_variables
 from manager.transactions.environments import variables_of
 from pyswarm.common import api
 from pyswarm.common.http import json_response, read_body

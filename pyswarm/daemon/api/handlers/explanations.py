@@ -10,8 +10,8 @@ from manager.diagnosis import Code, Finding
 from manager.diagnosis.cluster import merged
 from manager.diagnosis.releases import of_expiries
 from manager.diagnosis.tasks import last_stopped
-from manager.queries.finding import Severity, Subject, SubjectKind
-from manager.queries.tasks import label_of
+from manager.finding import Severity, Subject, SubjectKind
+from manager.rules.tasks import label_of
 from pyswarm.common import api
 from pyswarm.common.http import json_response
 from pyswarm.daemon.api.node_diagnostics import summary_of_gaps, with_diagnostics

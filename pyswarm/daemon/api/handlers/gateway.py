@@ -11,7 +11,7 @@ from core.model import Certificate, CertificateSpec, Gateway, GatewaySpec, Role
 from core.model.certificates import ROOT
 from core.ports import GATEWAY_PORT
 from core.settings.routes import parse_host
-from manager.queries.teams import gateway_of
+from manager.rules.teams import gateway_of
 from manager.state.store import View
 from pyswarm.common import api
 from pyswarm.common.gateway import Link, digest_of

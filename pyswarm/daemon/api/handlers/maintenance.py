@@ -6,7 +6,7 @@ from aiohttp import web
 
 from core.errors import DeadlineExceeded
 from manager.control import ControlApi
-from manager.queries.releases import services_of
+from manager.rules.releases import services_of
 from pyswarm.common.http import read_body
 from pyswarm.daemon.api.author import author
 from pyswarm.daemon.findings import routing_of

@@ -9,7 +9,7 @@ from core.errors import FailedPrecondition, InvalidArgument, NotFound, Permissio
 from core.model import AttachedContainer, Network
 from manager.control.filters import filter_networks
 from manager.networks.attachments import not_attachable
-from manager.queries.lookup import find_network_in
+from manager.state.lookup import find_network_in
 from manager.transactions.networks import check_new_network, uses
 from manager.validation import validate_network_spec
 from pyswarm.common import api

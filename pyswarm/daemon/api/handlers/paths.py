@@ -3,8 +3,8 @@
 from aiohttp import web
 
 from core.model import HostPath, HostPathSpec
-from manager.queries.nodes import hostname_of
-from manager.queries.paths import admits, users_of
+from manager.rules.nodes import hostname_of
+from manager.rules.paths import admits, users_of
 from manager.state.store import View
 from manager.storage.paths.advice import problem_of
 from pyswarm.common import api

@@ -13,7 +13,10 @@ from manager.control.for_teams import own_findings
 from manager.diagnosis import Finding, in_order, of_task
 from manager.diagnosis.releases import sources_of_errors
 from manager.diagnosis.tasks import of_closed_port
-from manager.queries.releases import (
+from manager.releases.judge.release import Judge
+from manager.releases.standing import Verdict
+from manager.releases.watch.watches import running_watch_time
+from manager.rules.releases import (
     changed_services,
     differing_services,
     first_failed_attempt,
@@ -24,9 +27,6 @@ from manager.queries.releases import (
     services_of,
     unpacked,
 )
-from manager.releases.judge.release import Judge
-from manager.releases.standing import Verdict
-from manager.releases.watch.watches import running_watch_time
 from manager.state.store import View
 from pyswarm.common import api
 from pyswarm.common.http import json_response

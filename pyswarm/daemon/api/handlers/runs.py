@@ -15,7 +15,7 @@ from core.settings.one_offs import INPUT_WINDOW, LEASE_SECONDS
 from core.transport.hijack import Connection
 from core.transport.streams import Stream
 from manager.hazards.writers import check_no_second_writer
-from manager.queries.tasks import ended_by_itself, is_dead, is_wanted
+from manager.rules.tasks import ended_by_itself, is_dead, is_wanted
 from manager.teams import policy
 from manager.workloads.one_offs import one_off_spec
 from proto.streams_pb2 import EngineCall, StreamRequest

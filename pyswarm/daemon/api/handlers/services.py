@@ -15,7 +15,7 @@ from manager.control.spec_warnings import address_warnings, bypass_warnings, pro
 from manager.diagnosis.placement import of_platforms
 from manager.networks import ambiguous_names
 from manager.networks.fixed_addresses import check_fixed_addresses
-from manager.queries.stopped import start_command
+from manager.rules.stopped import start_command
 from manager.scheduler.unknown_keys import warnings_on
 from manager.storage.volumes import problems
 from manager.teams import policy

@@ -5,7 +5,7 @@ from aiohttp import web
 from core.errors import InvalidArgument
 from core.model import Team
 from core.settings.teams import is_own
-from manager.queries.teams import team_of
+from manager.rules.teams import team_of
 from manager.state.store import lookup
 from manager.teams.policy import violations
 from manager.teams.quota import usage_of

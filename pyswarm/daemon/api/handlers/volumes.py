@@ -10,10 +10,10 @@ from manager.control.filters import filter_volumes
 from manager.hazards.nodes import of_drain
 from manager.hazards.proposal import Proposal
 from manager.hazards.services import hidden_data
-from manager.queries import bindings
-from manager.queries.lookup import find_service
-from manager.queries.nodes import hostname_of
-from manager.queries.tasks import is_live
+from manager.rules import bindings
+from manager.rules.nodes import hostname_of
+from manager.rules.tasks import is_live
+from manager.state.lookup import find_service
 from manager.state.store import View, lookup
 from manager.state.store.level import level_for, level_of
 from manager.storage.volumes import problems

@@ -11,7 +11,7 @@ from core.settings.service import settings_of
 from core.units import format_duration
 from core.words import pluralize
 from manager.orchestrator.update_details import details_of
-from manager.queries.logins import login_of
+from manager.rules.logins import login_of
 from pyswarm.common import api
 from pyswarm.common.spec_changes import changes, other_versions
 from pyswarm.daemon.wire.service import show_service_spec

@@ -22,10 +22,10 @@ from core.model.certificates import OWN
 from core.settings import kills
 from core.settings.service import settings_of
 from core.settings.stops import StopReason, stop_text
-from manager.queries.clients import is_canary_task
-from manager.queries.tasks import is_wanted, satisfies
 from manager.routing.certificates.keeper import names_needed_by
 from manager.routing.certificates.pem import show_time
+from manager.rules.clients import is_canary_task
+from manager.rules.tasks import is_wanted, satisfies
 from manager.state.store import Event, EventKind
 from manager.state.store.kinds import paths_in
 from manager.stops.gate import reason_to_vacate

@@ -4,7 +4,7 @@ from random import Random
 
 from core.model import Task
 from core.settings.releases import State
-from manager.queries.releases import unpacked
+from manager.rules.releases import unpacked
 from manager.scheduler.memory import MemoryUse
 from tests.support.cluster_sim.mixed.specs import API, WEB, WORKER, can_work, label_of
 from tests.support.cluster_sim.mixed.world import MixedWorld

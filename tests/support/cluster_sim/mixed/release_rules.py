@@ -21,7 +21,7 @@ from core.model import (
 )
 from core.settings.releases import Action, Cause, State
 from manager.orchestrator.start_conditions import has_completed
-from manager.queries.releases import changed_services, has_mark, unpacked
+from manager.rules.releases import changed_services, has_mark, unpacked
 from manager.state.store import Commit, EventKind
 from tests.support.cluster_sim.log_rules import is_live
 from tests.support.cluster_sim.mixed import room

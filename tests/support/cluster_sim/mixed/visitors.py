@@ -10,7 +10,7 @@ from core.clock import SECOND
 from core.model import Task
 from core.model.requests import RequestOutcome
 from core.settings.releases import State
-from manager.queries.releases import is_past_watch
+from manager.rules.releases import is_past_watch
 from manager.workloads.autoscaler.readings import PERIOD, TaskLoad
 from tests.support.cluster_sim.mixed.addresses import Addresses
 from tests.support.cluster_sim.mixed.faults import Faults

@@ -9,7 +9,7 @@ from core.model import EndpointSpec, Network, NetworkSpec, PortConfig, Service, 
 from core.model.routes import Route
 from core.settings.routes import route_labels
 from manager.allocator.allocator import NO_INGRESS
-from manager.queries.ingress_network import route_address
+from manager.rules.ingress_network import route_address
 from manager.scheduler.verdicts import objections_on
 from manager.transactions.networks import remove_network
 from tests.support.memory.router_world import SHOP, routing_node

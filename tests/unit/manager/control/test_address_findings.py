@@ -8,7 +8,7 @@ from core.errors import FailedPrecondition, InvalidArgument
 from core.model import Network, NetworkSpec, Node, NodeState, Role
 from manager.diagnosis import Code
 from manager.diagnosis.cluster import of_objects
-from manager.queries.node_addresses import check_joining
+from manager.rules.node_addresses import check_joining
 from manager.state.store.search import lookup
 from tests.support.memory.volume_cluster import VolumeCluster
 

@@ -3,7 +3,7 @@
 import pytest
 
 from manager.diagnosis.service import of_service
-from manager.queries.finding import Severity
+from manager.finding import Severity
 from pyswarm.client.stopping import stopped
 from pyswarm.daemon.wire.service import read_service_spec
 from tests.support.data.migration_states import service

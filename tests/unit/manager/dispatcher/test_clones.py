@@ -10,7 +10,7 @@ from identity.model import NodeIdentity
 from manager.diagnosis.nodes import of_nodes
 from manager.dispatcher.clones import REPORTED_FOR
 from manager.dispatcher.nodes import Machine
-from manager.queries.finding import Code
+from manager.finding import Code
 from proto import dispatcher_pb2 as pb
 from tests.support.fakes.clock import ManualClock
 from tests.support.memory.leading import leading

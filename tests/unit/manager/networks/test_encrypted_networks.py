@@ -30,8 +30,8 @@ from manager.diagnosis.encryption import plain_in_public
 from manager.diagnosis.nodes import on_nodes
 from manager.networks.conversion import advance
 from manager.networks.encryption_problems import with_encryption_problems
-from manager.queries.ingress_network import create_ingress_network
-from manager.queries.tasks import LOST_ENCRYPTION
+from manager.rules.ingress_network import create_ingress_network
+from manager.rules.tasks import LOST_ENCRYPTION
 from manager.scheduler.verdicts import verdicts
 from manager.transactions import networks
 from manager.transactions.cluster import Rotations, update_cluster

@@ -22,7 +22,7 @@ from core.model import (
 from core.settings.sidecars import SIDECAR_OF
 from manager.diagnosis import Code, of_service
 from manager.diagnosis.tasks import of_task
-from manager.queries.tasks import is_live
+from manager.rules.tasks import is_live
 from tests.support.memory.small_cluster import SmallCluster, spec
 from tests.support.memory.stage import make_node
 

@@ -19,8 +19,8 @@ from core.model.status import NodeReport, ReportCode
 from manager.diagnosis import Code, Severity, of_service
 from manager.diagnosis.cluster import of_managers, of_objects
 from manager.notifications.causes import problems_in
-from manager.queries.clients import is_reachable
-from manager.queries.tasks import is_live
+from manager.rules.clients import is_reachable
+from manager.rules.tasks import is_live
 from tests.support.memory.small_cluster import spec
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 

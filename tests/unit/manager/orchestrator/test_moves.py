@@ -7,7 +7,7 @@ import pytest
 from core.clock import SECOND
 from core.model import Availability, NodeSpec, Placement, TaskState, UpdateOrder
 from manager.hazards.nodes import of_drain
-from manager.queries.clients import drain_timeout_of
+from manager.rules.clients import drain_timeout_of
 from tests.support.memory.releases import migration, server
 from tests.unit.manager.orchestrator.test_silent_nodes import STOP_FIRST, Stalling, always_served, deployed, web
 

@@ -26,8 +26,8 @@ from core.settings.volumes import HOMES
 from manager.diagnosis import of_service
 from manager.dispatcher.nodes import Machine, register
 from manager.hazards.nodes import of_drain
-from manager.queries.last_servers import last_servers, may_need
-from manager.queries.nodes import is_silent
+from manager.rules.last_servers import last_servers, may_need
+from manager.rules.nodes import is_silent
 from manager.transactions.nodes import remove_node
 from manager.validation.cluster import validate_cluster_spec
 from tests.support.memory.clock_steps import step_clock

@@ -13,7 +13,7 @@ from core.settings.releases import Cause, State
 from core.settings.volumes import BACKUP_ON_MIGRATION
 from manager.hazards.judge import hazards_of
 from manager.hazards.proposal import Proposal
-from manager.queries.releases import restore_commands
+from manager.rules.releases import restore_commands
 from manager.state.store.level import TooNew
 from tests.support.memory.releases import migration, release_of, request_for, server, submit
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using

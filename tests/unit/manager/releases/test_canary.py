@@ -33,10 +33,10 @@ from core.settings.routes import route_labels, valid_routes
 from core.settings.volumes import SHARING
 from manager.orchestrator.update_details import failure_of
 from manager.orchestrator.update_status import state_of
-from manager.queries.ingress_network import create_ingress_network
-from manager.queries.update_order import ORDERED
 from manager.releases.canary import tasks_for, too_many_aborts, too_many_errors
 from manager.routing.traffic import ServiceTraffic
+from manager.rules.ingress_network import create_ingress_network
+from manager.rules.update_order import ORDERED
 from manager.transactions.canary_checks import check_canary, promote_service
 from tests.support.memory.small_cluster import SmallCluster, spec
 from tests.support.memory.stage import make_node

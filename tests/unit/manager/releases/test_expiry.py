@@ -23,7 +23,7 @@ from core.model import (
 )
 from core.settings.labels import STACK
 from manager.diagnosis.releases import of_expiries
-from manager.queries.releases import expiry_of
+from manager.rules.releases import expiry_of
 from manager.server.recovery import with_first_node
 from manager.transactions import environments, services
 from manager.transactions.superseding import set_expiry

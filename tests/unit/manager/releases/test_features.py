@@ -15,9 +15,9 @@ from core.settings.releases import Cause, Revert, Spared, State
 from core.settings.routes import route_labels
 from core.settings.volumes import HOMES
 from manager.images.catalog import prune_images
-from manager.queries.ingress_network import create_ingress_network
 from manager.routing.router_commands import update_router
 from manager.routing.settings import router_of
+from manager.rules.ingress_network import create_ingress_network
 from tests.support.memory.releases import migration, release_of, server
 from tests.support.memory.shop import Shop
 from tests.support.memory.stored_images import image_spec

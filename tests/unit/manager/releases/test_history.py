@@ -9,7 +9,7 @@ from core.errors import FailedPrecondition, InvalidArgument, ResourceExhausted
 from core.model import ConfigSpec, EndpointSpec, FileTarget, PortConfig, Release, Secret, SecretReference, SecretSpec
 from core.settings.labels import STACK, STACK_RECORD
 from core.settings.releases import Outcome, Revert, State
-from manager.queries.releases import releases_of
+from manager.rules.releases import releases_of
 from manager.transactions import secrets_and_configs
 from tests.support.memory.releases import migration, release_of, server
 from tests.support.memory.shop import Shop

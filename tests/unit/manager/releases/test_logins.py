@@ -10,8 +10,8 @@ from core.model import RestartCondition, RestartPolicy, ServiceMode, ServiceSpec
 from core.settings.releases import Outcome, Revert, State
 from manager.dispatcher.assignments import NodeAssignments
 from manager.orchestrator.update_status import state_of
-from manager.queries.logins import login_of, with_login
-from manager.queries.releases import is_past_watch
+from manager.rules.logins import login_of, with_login
+from manager.rules.releases import is_past_watch
 from tests.support.memory.releases import migration, release_of, request_for, server, submit
 from tests.support.memory.shop import Shop
 from tests.support.memory.small_cluster import spec

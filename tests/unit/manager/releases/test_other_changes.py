@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from core.settings.releases import Cause, Outcome, State
-from manager.queries.releases import differing_services
+from manager.rules.releases import differing_services
 from tests.support.memory.releases import migration, release_of, server
 from tests.support.memory.shop import Shop
 

@@ -7,7 +7,7 @@ import pytest
 from core.model import Placement, Platform, ServiceMode, ServiceSpec, UpdateConfig, UpdateState
 from core.settings.releases import State
 from manager.orchestrator.update_status import state_of
-from manager.queries.platforms import is_among, spec_platforms
+from manager.rules.platforms import is_among, spec_platforms
 from tests.support.memory.releases import server
 from tests.support.memory.shop import Shop
 from tests.support.memory.stage import make_node

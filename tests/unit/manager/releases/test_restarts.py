@@ -9,8 +9,8 @@ from core.errors import PyswarmError
 from core.model import TaskState
 from core.settings.releases import Outcome, State
 from core.settings.sidecars import SIDECAR_OF
-from manager.queries.releases import expiry_of, releases_of, restorable
 from manager.releases.steps import cancel_release
+from manager.rules.releases import expiry_of, releases_of, restorable
 from tests.support.memory.releases import migration, server
 from tests.support.memory.site import Site, app
 

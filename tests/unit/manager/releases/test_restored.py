@@ -7,7 +7,7 @@ import pytest
 from core.model import DependencyCondition, ServiceDependency
 from core.settings.releases import State
 from manager.diagnosis import status_of
-from manager.queries.finding import Code, Severity
+from manager.finding import Code, Severity
 from manager.server.recovery import with_first_node
 from tests.support.memory.releases import COMPLETED, migration, server
 from tests.support.memory.shop import Shop

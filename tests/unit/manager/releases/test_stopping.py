@@ -10,8 +10,8 @@ from core.settings.cron import CRON
 from core.settings.releases import Outcome, Revert, State
 from core.settings.sidecars import SIDECAR_OF
 from manager.diagnosis.status import Phase, status_of
-from manager.queries.tasks import is_live
 from manager.releases.stopping import start_services, stop_services
+from manager.rules.tasks import is_live
 from tests.support.memory.releases import migration, server
 from tests.support.memory.shop import Shop
 

@@ -9,7 +9,7 @@ from core.settings.ready import START_PERIOD
 from core.settings.releases import Cause, State
 from manager.diagnosis.kills import of_memory_kills
 from manager.dispatcher.assignments import NodeAssignments
-from manager.queries.tasks import is_live
+from manager.rules.tasks import is_live
 from tests.support.memory.releases import migration
 from tests.support.memory.site import Site, app
 from worker.task_errors import ExitError

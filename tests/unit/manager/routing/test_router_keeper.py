@@ -22,10 +22,10 @@ from core.settings.routes import ROUTER_NAME, is_router
 from manager.diagnosis.route_check import of_router
 from manager.images.usage import unused_images
 from manager.orchestrator.update_status import is_under_way
-from manager.queries.nodes import is_usable
 from manager.routing.image import Build, is_upgrade
 from manager.routing.router_keeper import problem_of
 from manager.routing.settings import change_router, router_of, router_service
+from manager.rules.nodes import is_usable
 from tests.support.memory.router_cluster import RouterCluster, publishing, routed
 from tests.support.memory.small_cluster import spec
 

@@ -19,7 +19,7 @@ from core.model import (
     Role,
     TaskSpec,
 )
-from manager.queries.constraints import Constraint, matches, parse_constraint, parse_constraints
+from manager.rules.constraints import Constraint, matches, parse_constraint, parse_constraints
 from manager.scheduler.unknown_keys import warnings_on
 
 NODE = Node(

@@ -20,8 +20,8 @@ from core.model import (
 )
 from core.settings.cron import CRON
 from core.settings.labels import STACK
-from manager.queries.finding import Severity
-from manager.queries.tasks import is_live
+from manager.finding import Severity
+from manager.rules.tasks import is_live
 from manager.server.timekeeping import Timekeeper
 from manager.state.store.times import MOVED, dataclasses_in
 from manager.workloads.cron_findings import of_cron_job

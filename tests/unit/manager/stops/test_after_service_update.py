@@ -6,7 +6,7 @@ import pytest
 
 from core.model import Availability, NodeSpec
 from core.settings import ready
-from manager.queries.update_order import is_safe, starts_first
+from manager.rules.update_order import is_safe, starts_first
 from tests.support.memory.releases import SAFE_UPDATE, migration, server
 from tests.unit.manager.test_intersections import ONE_AT_A_TIME, three_nodes
 

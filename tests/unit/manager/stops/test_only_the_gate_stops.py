@@ -12,7 +12,7 @@ from manager.stops.gate import GUARDS
 ROOT = Path(manager.__file__).parent
 ALLOWED = {
     "stops/gate.py": {"desired_state", "stop_reason", "REJECTED"},
-    "queries/tasks.py": {"desired_state"},  # of a new task
+    "rules/tasks.py": {"desired_state"},  # of a new task
     "orchestrator/reaper.py": {"delete"},  # of tasks that have ended
     "orchestrator/ordered.py": {"delete"},  # of a task that has no node yet
     "workloads/sidecars.py": {"delete"},  # the same

@@ -28,7 +28,7 @@ from core.settings.paths import MAX_PATHS, PATHS, PREFIX, SHARED
 from core.timing import NODE_GRACE_PERIOD
 from manager.control.explain import Scratch, explain_service
 from manager.dispatcher.nodes import Machine, register
-from manager.queries.paths import orders_of
+from manager.rules.paths import orders_of
 from manager.server.recovery import with_first_node
 from manager.state.backup import read_copy, write_copy
 from manager.state.store import Commit

@@ -14,7 +14,7 @@ from core.model import (
     UpdateState,
     VolumeAction,
 )
-from manager.queries.update_order import ORDERED
+from manager.rules.update_order import ORDERED
 from tests.support.memory.updating import status
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 

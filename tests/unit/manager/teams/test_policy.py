@@ -57,9 +57,9 @@ from core.model.router_settings import AcmeSettings
 from core.model.routes import Route
 from core.settings.labels import STACK
 from core.settings.routes import SETTINGS
-from manager.queries.finding import Code
-from manager.queries.team_fields import FIELDS, LABELS
-from manager.queries.team_rules import Rules
+from manager.finding import Code
+from manager.rules.team_fields import FIELDS, LABELS
+from manager.rules.team_rules import Rules
 from manager.teams.policy import check_image, violations, violations_of_task
 from manager.workloads.one_offs import one_off_spec
 from tests.support.memory.control_world import ControlWorld

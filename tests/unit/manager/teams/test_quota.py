@@ -23,7 +23,7 @@ from core.model import (
     WantedService,
 )
 from core.settings.releases import State
-from manager.queries.finding import Code
+from manager.finding import Code
 from manager.teams.quota import usage_of
 from pyswarm.daemon.metrics.teams import team_metrics
 from tests.support.memory.releases import migration, request_for, server, submit

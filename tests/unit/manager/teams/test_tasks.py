@@ -27,7 +27,7 @@ from manager.dispatcher.assignments import NodeAssignments
 from manager.networks import ambiguous_names
 from manager.networks.network_entries import entries_of, peers_of
 from manager.networks.network_state import NetworkTable
-from manager.queries.teams import shared_networks
+from manager.rules.teams import shared_networks
 from manager.storage.volumes.transfers import why_unsuitable
 from manager.transactions.networks import create_network
 from tests.support.memory.releases import server

@@ -22,8 +22,8 @@ from core.model import (
 )
 from core.settings.cron import CRON, MAX_COUNTED
 from core.settings.sidecars import SIDECAR_OF
-from manager.queries.finding import Severity
-from manager.queries.tasks import is_live
+from manager.finding import Severity
+from manager.rules.tasks import is_live
 from manager.server.recovery import with_first_node
 from manager.state.store.level import TooNew
 from manager.validation import validate_service_spec

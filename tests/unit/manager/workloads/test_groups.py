@@ -27,7 +27,7 @@ from core.model import (
 from manager.diagnosis import Severity, of_service
 from manager.networks.ingress_state import IngressTable
 from manager.networks.network_state import NetworkTable
-from manager.queries.tasks import is_live
+from manager.rules.tasks import is_live
 from tests.support.memory.groups import GroupCluster, sidecar
 from tests.support.memory.small_cluster import spec
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using

@@ -37,8 +37,8 @@ from manager.diagnosis.risks import risks_of
 from manager.hazards.judge import hazards_of
 from manager.hazards.proposal import Proposal
 from manager.notifications.causes import problems_in
-from manager.queries.conditions import serves
 from manager.releases.stopping import start_services, stop_services
+from manager.rules.conditions import serves
 from manager.state.store.level import TooNew
 from manager.storage.volumes import commands
 from manager.transactions.nodes import update_node

@@ -8,7 +8,7 @@ from core.clock import SECOND
 from manager.dispatcher.clock_feed import ClockFeed
 from manager.dispatcher.feed import ChangeNode
 from manager.dispatcher.nodes import update
-from manager.queries.cluster_time import cluster_time
+from manager.rules.cluster_time import cluster_time
 from manager.server.timekeeping import Timekeeper
 from tests.support.cluster_sim.networks import SimClock
 from tests.support.fakes.feeds import term_without_writes

@@ -10,8 +10,8 @@ from core.model.requests import RequestOutcome
 from core.model.traffic import RoutingStatus
 from core.settings import updates
 from core.settings.releases import ACTIVE, Cause, State
-from manager.queries.releases import has_same_settings
 from manager.releases.judge.release import Judge
+from manager.rules.releases import has_same_settings
 from tests.support.memory.releases import SAFE_UPDATE, migration, release_of, server
 from tests.support.memory.site import app
 from tests.unit.manager.test_intersections import ONE_AT_A_TIME, three_nodes, web, with_task

@@ -9,7 +9,7 @@ from core.model import FailureAction, NetworkSpec, Readiness, ReadyState, Secret
 from core.settings.labels import STACK
 from core.settings.releases import NO_LIMIT, Cause, Revert, Spared, State
 from manager.diagnosis import of_service
-from manager.queries.finding import Severity
+from manager.finding import Severity
 from manager.releases.steps import cancel_release
 from tests.support.memory.releases import SAFE_UPDATE, migration, release_of, server
 from tests.support.memory.shop import Shop

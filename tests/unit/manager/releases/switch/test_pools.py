@@ -11,9 +11,9 @@ from core.model.traffic import RoutingStatus
 from core.settings import updates
 from core.settings.releases import ACTIVE, Cause, Pools, State
 from manager.diagnosis.kills import of_kills
-from manager.queries.clients import drain_timeout_of, has_given_up_clients
-from manager.queries.tasks import is_live, new_task, without_trial
 from manager.releases.judge.release import Judge
+from manager.rules.clients import drain_timeout_of, has_given_up_clients
+from manager.rules.tasks import is_live, new_task, without_trial
 from tests.support.memory.releases import release_of
 from tests.support.memory.site import Site, app
 

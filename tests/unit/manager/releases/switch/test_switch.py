@@ -21,8 +21,8 @@ from core.settings import ready, updates
 from core.settings.releases import ACTIVE, Cause, Revert, State
 from core.settings.sidecars import SIDECAR_OF
 from manager.diagnosis import Code, of_service
-from manager.queries.clients import drain_timeout_of
 from manager.releases.steps import cancel_release
+from manager.rules.clients import drain_timeout_of
 from manager.server.recovery import with_first_node
 from manager.workloads.autoscaler.readings import TaskLoad
 from tests.support.memory.releases import SAFE_UPDATE, migration, release_of, server

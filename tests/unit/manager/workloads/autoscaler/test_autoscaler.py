@@ -28,11 +28,11 @@ from core.settings.autoscale import Hold
 from core.settings.labels import STACK
 from core.settings.routes import route_labels
 from manager.diagnosis import Finding, Severity
-from manager.queries.ingress_network import create_ingress_network
 from manager.releases.stopping import start_services, stop_services
 from manager.routing.router_commands import update_router
 from manager.routing.settings import router_of, router_service
 from manager.routing.traffic import ServiceTraffic
+from manager.rules.ingress_network import create_ingress_network
 from manager.state.store import Commit
 from manager.transactions import services
 from manager.workloads.autoscaler.findings import of_autoscaler

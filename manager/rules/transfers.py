@@ -1,8 +1,8 @@
 """Tells time limits about moves and restores of volumes. These need no limit: nodes fail them if no bytes arrive."""
 
 from core.model import Service, Task, TransferStep, Volume
-from manager.queries.bindings import group_bindings
-from manager.queries.tasks import is_unplaceable
+from manager.rules.bindings import group_bindings
+from manager.rules.tasks import is_unplaceable
 from manager.state.store import View
 
 

@@ -21,12 +21,12 @@ from core.model import (
 from core.settings import ready
 from core.settings.one_offs import ONE_OFF
 from core.settings.volumes import MOVE_ON_DRAIN, Policy, Sharing, settings_of
-from manager.queries.mounts import Mounted, has_named_volumes, mounted_by
-from manager.queries.nodes import is_lost, is_silent, must_leave
-from manager.queries.paths import is_only_place
-from manager.queries.sidecars import main_of, members_of, tasks_beside
-from manager.queries.tasks import is_live, is_wanted, replicas_of
-from manager.queries.waits import must_give_up_node
+from manager.rules.mounts import Mounted, has_named_volumes, mounted_by
+from manager.rules.nodes import is_lost, is_silent, must_leave
+from manager.rules.paths import is_only_place
+from manager.rules.sidecars import main_of, members_of, tasks_beside
+from manager.rules.tasks import is_live, is_wanted, replicas_of
+from manager.rules.waits import must_give_up_node
 from manager.state.store import View
 from manager.state.store.kinds import TEMPLATED
 from manager.state.store.level import level_of

@@ -5,7 +5,7 @@ from posixpath import normpath
 from typing import NamedTuple
 
 from core.model import MountType, Node, NodeState, Silence, Task, TaskSpec, UnnamedVolume, VolumeCopy
-from manager.queries.sidecars import tasks_beside
+from manager.rules.sidecars import tasks_beside
 from manager.state.store import View
 
 

@@ -44,10 +44,10 @@ from core.settings.service import settings_of
 from core.settings.sidecars import NETWORK
 from core.settings.socket_mounts import normal_path
 from core.settings.teams import covers, is_own, is_system_path, matches_pattern, port_range, stack_of
-from manager.queries.team_fields import FIELDS, HOST_FILES, LABELS, RESERVED_LABELS, VALUES
-from manager.queries.team_references import named_objects, named_ports, named_routes, volume_prefix
-from manager.queries.team_refusal import Refusal, allow_flag
-from manager.queries.teams import gateway_of, suits_team, team_of
+from manager.rules.team_fields import FIELDS, HOST_FILES, LABELS, RESERVED_LABELS, VALUES
+from manager.rules.team_references import named_objects, named_ports, named_routes, volume_prefix
+from manager.rules.team_refusal import Refusal, allow_flag
+from manager.rules.teams import gateway_of, suits_team, team_of
 from manager.state.store import View, lookup
 
 _LONGEST_STOP = 3600 * SECOND

@@ -13,8 +13,8 @@ from core.settings.defaults import without_defaults
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, Action, State
 from core.settings.service import settings_of, with_kept_replicas
-from manager.queries.bindings import present
-from manager.queries.cluster_time import deletion_time
+from manager.rules.bindings import present
+from manager.rules.cluster_time import deletion_time
 from manager.state.store import View
 
 

@@ -3,8 +3,8 @@
 from enum import Enum, auto
 
 from core.model import NodeState, Service, Task, TaskState
-from manager.queries.sidecars import may_serve, sidecars_run
-from manager.queries.tasks import is_live
+from manager.rules.sidecars import may_serve, sidecars_run
+from manager.rules.tasks import is_live
 from manager.state.store import View
 
 

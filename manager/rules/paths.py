@@ -22,7 +22,7 @@ from core.model import (
 from core.model.paths import is_lost, is_same
 from core.settings.paths import PATHS, PREFIX, PathOptions, holds_data, is_everywhere, parse_options, shared_targets
 from core.settings.socket_mounts import normal_path
-from manager.queries.sidecars import main_of
+from manager.rules.sidecars import main_of
 from manager.state.store import Event, View
 from manager.state.store.kinds import devices_in, paths_in
 from manager.state.store.level import level_of

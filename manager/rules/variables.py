@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from core.model import Release
 from core.settings.releases import State
 from core.settings.stacks import digests_of
-from manager.queries.releases import releases_of
+from manager.rules.releases import releases_of
 from manager.state.store import View
 
 _DEPLOYED = (State.WAITING, State.RUNNING, State.SUCCEEDED)

@@ -12,10 +12,10 @@ from core.model import (
     TaskState,
 )
 from core.settings.routes import is_router
-from manager.queries.nodes import must_leave
-from manager.queries.sidecars import main_task_of
-from manager.queries.tasks import ended_by_itself, label_of, newest, was_placed
-from manager.queries.unnamed import silence_endured_for_data
+from manager.rules.nodes import must_leave
+from manager.rules.sidecars import main_task_of
+from manager.rules.tasks import ended_by_itself, label_of, newest, was_placed
+from manager.rules.unnamed import silence_endured_for_data
 from manager.state.store import View
 
 

@@ -19,7 +19,7 @@ from core.model import (
 )
 from core.settings.task_template import expand, has_templates
 from core.settings.volumes import is_name, options_digest
-from manager.queries.tasks import iteration_of
+from manager.rules.tasks import iteration_of
 
 _BUDGET = 64 << 10
 """The number of characters that the templates of a mount may read and produce."""

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from core.model import Release
 from core.model.requests import OUTCOME_TEXTS, Evidence, Regression, RequestOutcome
 from core.settings.releases import State
-from manager.queries.releases import changes_specs
+from manager.rules.releases import changes_specs
 
 REFUSALS = (RequestOutcome.CLIENT_ERROR, RequestOutcome.DENIED)
 """The outcomes with a 4xx status."""

@@ -8,7 +8,7 @@ from core.errors import FailedPrecondition
 from core.model import Node, NodeState, Role
 from core.model.node_addresses import can_send, kind_of
 from core.settings.network_options import is_encrypted
-from manager.queries.nodes import hostname_of
+from manager.rules.nodes import hostname_of
 from manager.state.store import View
 
 

@@ -7,11 +7,11 @@ from core.model import PoolMove, Release, Service, StoreObject, Task, TaskState
 from core.settings.labels import STACK
 from core.settings.releases import State
 from core.settings.service import settings_of
-from manager.queries.conditions import Condition, condition_of
-from manager.queries.impairments import impairment_of
-from manager.queries.releases import newest_release
-from manager.queries.sidecars import may_serve, with_main_tasks
-from manager.queries.tasks import counts_as_running, is_live, neighbours
+from manager.rules.conditions import Condition, condition_of
+from manager.rules.impairments import impairment_of
+from manager.rules.releases import newest_release
+from manager.rules.sidecars import may_serve, with_main_tasks
+from manager.rules.tasks import counts_as_running, is_live, neighbours
 from manager.state.store import Event, EventKind, View
 
 _MAX_READ = 100

@@ -7,10 +7,10 @@ from core.model import ContainerSpec, HostPath, Mount, MountType, Service, Volum
 from core.settings.paths import is_data, shared_targets
 from core.settings.socket_mounts import normal_path
 from core.settings.volumes import Policy, Sharing, settings_of
-from manager.queries.bindings import policy_of, present, slots_using, users_of
-from manager.queries.mounts import mounted_by
-from manager.queries.nodes import hostname_of
-from manager.queries.sidecars import main_of, members_of
+from manager.rules.bindings import policy_of, present, slots_using, users_of
+from manager.rules.mounts import mounted_by
+from manager.rules.nodes import hostname_of
+from manager.rules.sidecars import main_of, members_of
 from manager.state.store import View
 
 

@@ -10,10 +10,10 @@ from core.clock import SECOND
 from core.model import Availability, NodeState, Service, Task, TaskState, Volume
 from core.settings import volumes
 from core.settings.service import settings_of
-from manager.queries.bindings import claimants, group_bindings
-from manager.queries.conditions import serving_tasks
-from manager.queries.sidecars import main_task_of, may_serve
-from manager.queries.tasks import is_live, label_of, replicas_of, satisfies
+from manager.rules.bindings import claimants, group_bindings
+from manager.rules.conditions import serving_tasks
+from manager.rules.sidecars import main_task_of, may_serve
+from manager.rules.tasks import is_live, label_of, replicas_of, satisfies
 from manager.state.store import View
 
 RECOVERY_TIME = 90 * SECOND

@@ -5,8 +5,8 @@ from collections.abc import Iterable
 from core.levels import LEVEL_0_5
 from core.model import Node, Shortage, Task
 from core.model.status import ReportCode
-from manager.queries.impairments import impairment_of
-from manager.queries.tasks import was_rejected
+from manager.rules.impairments import impairment_of
+from manager.rules.tasks import was_rejected
 
 _NOUNS: dict[str, str] = {Shortage.DISK: "disk space", Shortage.PIDS: "process ids"}
 

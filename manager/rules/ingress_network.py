@@ -7,7 +7,7 @@ from core.levels import LEVEL_0_3
 from core.model import Binding, Network, NetworkSpec, PublishMode, Service, Task, TaskSpec
 from core.settings.routes import is_router
 from core.settings.service import settings_of
-from manager.queries.encryption import with_default_encryption
+from manager.rules.encryption import with_default_encryption
 from manager.state.store import Transaction, View
 
 

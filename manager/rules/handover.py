@@ -9,7 +9,7 @@ from core.host_addresses import PortHolders
 from core.model import PortConfig, PublishMode, Service, ServiceSpec
 from core.settings.labels import STACK
 from core.settings.service import settings_of
-from manager.queries.releases import active_release, services_of
+from manager.rules.releases import active_release, services_of
 from manager.state.store import View
 
 

@@ -8,7 +8,7 @@ from core.docker.images import registry_of
 from core.model import Gateway, Node, ResourceRequirements, ServiceSpec, Task, Team, TeamSpec
 from core.settings.labels import SUBPATH_VOLUMES, TEAM, UNNAMED_VOLUMES
 from core.settings.teams import is_own, limits_of, owns, stack_of
-from manager.queries.constraints import matches, parse_constraints
+from manager.rules.constraints import matches, parse_constraints
 from manager.state.store import View
 
 

@@ -3,7 +3,7 @@
 from core.model import Service, Trial
 from core.settings.canary import MIN_REQUESTS, Canary
 from core.settings.service import settings_of
-from manager.queries.tasks import replicas_of
+from manager.rules.tasks import replicas_of
 
 
 def has_passed_step(status: Trial, settings: Canary, now: int) -> bool:

@@ -8,7 +8,7 @@ from core.model.routes import Route
 from core.settings.labels import STACK
 from core.settings.routes import is_wildcard, tls_of, wildcard_of
 from core.settings.service import settings_of
-from manager.queries.teams import gateway_of
+from manager.rules.teams import gateway_of
 from manager.state.store import View
 
 

@@ -7,7 +7,7 @@ stored spec. So the login in a task's own spec may be outdated.
 from dataclasses import replace
 
 from core.model import Service, ServiceSpec, Task, TaskSpec
-from manager.queries.tasks import service_for
+from manager.rules.tasks import service_for
 from manager.state.store import Event, View
 
 

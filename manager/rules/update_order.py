@@ -23,15 +23,15 @@ from core.settings.labels import STACK
 from core.settings.ready import Speaks, udp_targets
 from core.settings.releases import ORDER_KEY, Action, Method, State
 from core.settings.service import settings_of
-from manager.queries.bindings import absent_volume, exclusive_volumes
-from manager.queries.clients import listens, open_ports_of
-from manager.queries.members import quorum_of
-from manager.queries.paths import is_only_place
-from manager.queries.releases import has_mark, member_of, safe_release_of, services_of, unpacked
-from manager.queries.sidecars import is_sidecar, members_of, tasks_beside
-from manager.queries.tasks import replicas_of
-from manager.queries.unnamed import passes_to, unnamed_data_of
-from manager.queries.waits import is_irreplaceable
+from manager.rules.bindings import absent_volume, exclusive_volumes
+from manager.rules.clients import listens, open_ports_of
+from manager.rules.members import quorum_of
+from manager.rules.paths import is_only_place
+from manager.rules.releases import has_mark, member_of, safe_release_of, services_of, unpacked
+from manager.rules.sidecars import is_sidecar, members_of, tasks_beside
+from manager.rules.tasks import replicas_of
+from manager.rules.unnamed import passes_to, unnamed_data_of
+from manager.rules.waits import is_irreplaceable
 from manager.state.store import Slot, View
 from manager.state.store.level import level_of
 

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from core.model import Service, Task, TaskState
 from core.settings.labels import STACK
 from core.settings.stops import StopReason
-from manager.queries.sidecars import main_of, members_of
+from manager.rules.sidecars import main_of, members_of
 from manager.state.store import View
 
 

@@ -3,8 +3,8 @@
 from core.model import MountType, ReleasedService, Service, Task, UpdateState
 from core.settings.releases import Action, Method, State
 from core.settings.service import settings_of
-from manager.queries.releases import has_mark, is_past_watch, member_of, safe_release_of
-from manager.queries.update_order import starts_first
+from manager.rules.releases import has_mark, is_past_watch, member_of, safe_release_of
+from manager.rules.update_order import starts_first
 from manager.state.store import View
 
 

@@ -8,12 +8,12 @@ from collections.abc import Collection
 from core.model import Availability, Node, Service, Task, TaskSpec, TaskState
 from core.settings.routes import is_router
 from core.settings.service import settings_of
-from manager.queries.bindings import stays_with_data
-from manager.queries.clients import has_active_version
-from manager.queries.conditions import RUNS, condition_of
-from manager.queries.impairments import hang_of, impairment_of
-from manager.queries.nodes import is_silent, is_usable, reports_engine_error
-from manager.queries.tasks import is_live
+from manager.rules.bindings import stays_with_data
+from manager.rules.clients import has_active_version
+from manager.rules.conditions import RUNS, condition_of
+from manager.rules.impairments import hang_of, impairment_of
+from manager.rules.nodes import is_silent, is_usable, reports_engine_error
+from manager.rules.tasks import is_live
 from manager.state.store import View
 
 

@@ -2,7 +2,7 @@
 
 from core.model import Availability, Node, NodeState, Silence
 from core.timing import LONGEST_NODE_WAIT, NODE_GRACE_PERIOD
-from manager.queries.cluster_time import time_of_cluster
+from manager.rules.cluster_time import time_of_cluster
 from manager.state.store import Event, EventKind, View
 
 KEPT_RETURNS = 3

@@ -23,13 +23,13 @@ from core.model import (
 from core.settings.defaults import without_defaults
 from core.settings.service import settings_of
 from core.settings.volumes import without_volume_settings
-from manager.queries.constraints import matches, parse_constraints
-from manager.queries.ingress_network import lacks_route_address
-from manager.queries.nodes import is_usable, name_of_node
-from manager.queries.paths import admits_all, uses_of
-from manager.queries.platforms import suits_image
-from manager.queries.sidecars import members_of, shares_of, sidecars_of, tasks_beside
-from manager.queries.teams import is_open_to
+from manager.rules.constraints import matches, parse_constraints
+from manager.rules.ingress_network import lacks_route_address
+from manager.rules.nodes import is_usable, name_of_node
+from manager.rules.paths import admits_all, uses_of
+from manager.rules.platforms import suits_image
+from manager.rules.sidecars import members_of, shares_of, sidecars_of, tasks_beside
+from manager.rules.teams import is_open_to
 from manager.state.store import Event, EventKind, View, slot_of
 
 _LATER = 2**63

@@ -31,7 +31,7 @@ from manager.rules.impairments import impairment_text
 from manager.rules.pressure import pressure_text, shortages_of
 from manager.rules.tasks import example_task, host_of, is_dead, is_live
 from manager.rules.update_order import ORDERED
-from manager.scheduler.verdicts import verdicts
+from manager.scheduler.fits import verdicts
 from manager.state.controller_runner import ControllerRunner
 from manager.state.store import Transaction, View
 from manager.storage.paths import advice

@@ -29,7 +29,7 @@ from manager.rules.tasks import (
 )
 from manager.rules.update_order import ORDERED
 from manager.rules.waits import may_still_run
-from manager.scheduler.verdicts import could_replace
+from manager.scheduler.fits import could_replace
 from manager.state.store import View
 from manager.storage.paths.advice import access_of
 from manager.storage.volumes.placement import WAITS

@@ -26,8 +26,8 @@ from manager.rules.sidecars import main_task_of, members_of, tasks_beside
 from manager.rules.tasks import ended_by_itself, example_task, holds_slot, in_order, is_unplaceable, new_task
 from manager.rules.unnamed import has_unnamed_data
 from manager.scheduler.dry_run import Demand, why_no_node
+from manager.scheduler.fits import objections_on
 from manager.scheduler.requirements import current_requirements
-from manager.scheduler.verdicts import objections_on
 from manager.state.store import Event, EventKind, Slot, Transaction, View, slot_of
 from manager.state.worklist import Timers, Worklist
 from manager.stops.gate import stop, why_must_stay

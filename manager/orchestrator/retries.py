@@ -18,7 +18,7 @@ from manager.rules.tasks import END_OF_STREAK, is_wanted, may_have, run_time, se
 from manager.rules.unnamed import has_unnamed_data
 from manager.rules.update_order import has_local_data, may_run_twice
 from manager.rules.waits import is_irreplaceable
-from manager.scheduler.verdicts import objections_on
+from manager.scheduler.fits import objections_on
 from manager.state.store import PENDING, View
 from manager.state.store.level import level_of
 

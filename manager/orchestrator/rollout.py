@@ -52,7 +52,7 @@ from manager.rules.tasks import (
 from manager.rules.transfers import last_wait_for_data
 from manager.rules.update_order import goes_on_without
 from manager.rules.waits import is_awaited_to_complete, may_still_run
-from manager.scheduler.verdicts import could_replace
+from manager.scheduler.fits import could_replace
 from manager.state.store import Slot, Transaction, View
 from manager.stops.gate import stop
 from manager.stops.guards import Awaited

@@ -53,8 +53,8 @@ from manager.rules.update_order import (
     starts_first,
 )
 from manager.rules.waits import may_still_run, restart_condition, runs_to_its_end
+from manager.scheduler.fits import could_replace, fits_any_node, objections_on
 from manager.scheduler.memory import is_added_before_stops
-from manager.scheduler.verdicts import could_replace, fits_any_node, objections_on
 from manager.state.store import Slot, View
 
 ROOM_WAIT = 5 * SECOND

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from core.model import ContainerSpec, RunOptions, TaskSpec
-from manager.scheduler.verdicts import objections_on
+from manager.scheduler.fits import objections_on
 from tests.support.memory.small_cluster import SmallCluster, spec
 from tests.support.memory.stage import make_node
 from worker.executor.docker.describe import description

@@ -17,7 +17,7 @@ from manager.state.store import Transaction
 from manager.state.store.kinds import without_key
 from manager.state.version_skew import check_kind
 from manager.teams import policy
-from manager.teams.image_eviction import make_room
+from manager.teams.old_images import make_room
 from manager.teams.quota import within_quota
 from manager.validation.checks import check_size
 

@@ -11,7 +11,7 @@ from manager.routing.settings import router_of
 from manager.rules.data import data_mounts
 from manager.rules.handover import common_ports
 from manager.rules.tasks import example_task, is_live
-from manager.scheduler.verdicts import could_replace, verdicts
+from manager.scheduler.fits import could_replace, verdicts
 from manager.state.store import View
 
 

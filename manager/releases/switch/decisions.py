@@ -15,8 +15,8 @@ from manager.rules.releases import has_mark, services_of
 from manager.rules.tasks import is_live, is_unplaceable, is_wanted, was_placed
 from manager.rules.waits import may_still_run
 from manager.scheduler.dry_run import Demand, why_no_node
+from manager.scheduler.fits import fits_any_node
 from manager.scheduler.requirements import current_requirements
-from manager.scheduler.verdicts import fits_any_node
 from manager.state.store import Transaction, View
 from manager.stops.guards import ROOM_WAIT
 from manager.transactions.trials import promote, undo_trial

@@ -27,7 +27,7 @@ from manager.rules.mounts import mounted_by
 from manager.rules.nodes import has_feature, hostname_of, is_lost, is_usable, may_return_soon, name_of_node
 from manager.rules.tasks import example_task, is_dead, is_live
 from manager.rules.teams import is_open_to
-from manager.scheduler.verdicts import objections_on
+from manager.scheduler.fits import objections_on
 from manager.state.store import Transaction, View
 from manager.state.store.level import level_of
 from manager.stops.gate import why_users_must_stay

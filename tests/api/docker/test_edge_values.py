@@ -7,7 +7,7 @@ import pytest
 
 from pyswarm.client.connection import Client
 from tests.support.spec_edges.differences import disagreements
-from tests.support.spec_edges.verdicts import Judge, recorded
+from tests.support.spec_edges.outcomes import Judge, recorded
 
 
 @pytest.mark.slow

@@ -11,8 +11,8 @@ import yaml
 from tests.support.lab.cluster import LONG_HEARTBEAT, Cluster, new_hosts
 from tests.support.lab.swarm import Swarm
 from tests.support.spec_edges.differences import disagreements
+from tests.support.spec_edges.outcomes import RECORDING, Judge, Verdicts, recorded
 from tests.support.spec_edges.samples import IMAGE
-from tests.support.spec_edges.verdicts import RECORDING, Judge, Verdicts, recorded
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 HEADING = "# The verdicts of Docker Swarm 20.10. tests/README.md says how to record them again.\n"

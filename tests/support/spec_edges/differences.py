@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from tests.support.spec_edges.cases import ODD_TEXTS
-from tests.support.spec_edges.verdicts import NO_RESPONSE, Verdict, Verdicts
+from tests.support.spec_edges.outcomes import NO_RESPONSE, Verdict, Verdicts
 from tests.support.swarm_differences import VALUES, Comparison, Row, check_rows, read_rows
 
 _ODD_TEXT = "odd text"

@@ -10,7 +10,7 @@ from core.model.routes import Route
 from core.settings.routes import route_labels
 from manager.allocator.allocator import NO_INGRESS
 from manager.rules.ingress_network import route_address
-from manager.scheduler.verdicts import objections_on
+from manager.scheduler.fits import objections_on
 from manager.transactions.networks import remove_network
 from tests.support.memory.router_world import SHOP, routing_node
 from tests.support.memory.small_cluster import SmallCluster, spec

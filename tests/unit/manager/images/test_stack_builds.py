@@ -9,7 +9,7 @@ from core.model import Image, Quota
 from core.settings.releases import State
 from manager.images.usage import unused_images
 from manager.rules.releases import releases_of, restorable
-from manager.teams.image_eviction import make_room
+from manager.teams.old_images import make_room
 from manager.teams.quota import within_quota
 from tests.support.memory.releases import server
 from tests.support.memory.shop import Shop

@@ -32,7 +32,7 @@ from manager.networks.conversion import advance
 from manager.networks.encryption_problems import with_encryption_problems
 from manager.rules.ingress_network import create_ingress_network
 from manager.rules.tasks import LOST_ENCRYPTION
-from manager.scheduler.verdicts import verdicts
+from manager.scheduler.fits import verdicts
 from manager.transactions import networks
 from manager.transactions.cluster import Rotations, update_cluster
 from pyswarm.daemon.metrics.cluster import LeaderCollector

@@ -5486,7 +5486,7 @@ class Objection(_message.Message):
 Global___Objection: _TypeAlias = Objection  # noqa: Y015
 
 @_typing.final
-class NodeVerdict(_message.Message):
+class NodeFit(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     NODE_ID_FIELD_NUMBER: _builtins.int
@@ -5518,7 +5518,7 @@ class NodeVerdict(_message.Message):
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___NodeVerdict: _TypeAlias = NodeVerdict  # noqa: Y015
+Global___NodeFit: _TypeAlias = NodeFit  # noqa: Y015
 
 @_typing.final
 class Explanation(_message.Message):
@@ -5539,7 +5539,7 @@ class Explanation(_message.Message):
     waiting: _builtins.int
     message: _builtins.str
     @_builtins.property
-    def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeVerdict]: ...
+    def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeFit]: ...
     @_builtins.property
     def volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -5551,7 +5551,7 @@ class Explanation(_message.Message):
         node_id: _builtins.str = ...,
         waiting: _builtins.int = ...,
         message: _builtins.str = ...,
-        nodes: _abc.Iterable[Global___NodeVerdict] | None = ...,
+        nodes: _abc.Iterable[Global___NodeFit] | None = ...,
         volumes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
@@ -6301,7 +6301,7 @@ Global___Certificate: _TypeAlias = Certificate  # noqa: Y015
 class ReleaseOptions(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
-    IS_ORDERED_FIELD_NUMBER: _builtins.int
+    IS_SAFE_FIELD_NUMBER: _builtins.int
     REVERT_FIELD_NUMBER: _builtins.int
     KEEP_PAUSED_FIELD_NUMBER: _builtins.int
     TIMEOUT_FIELD_NUMBER: _builtins.int
@@ -6318,7 +6318,7 @@ class ReleaseOptions(_message.Message):
     ACCEPTS_ERRORS_FIELD_NUMBER: _builtins.int
     INPUTS_FIELD_NUMBER: _builtins.int
     IS_STRICT_FIELD_NUMBER: _builtins.int
-    is_ordered: _builtins.bool
+    is_safe: _builtins.bool
     revert: _builtins.str
     timeout: _builtins.int
     message: _builtins.str
@@ -6342,7 +6342,7 @@ class ReleaseOptions(_message.Message):
     def __init__(
         self,
         *,
-        is_ordered: _builtins.bool = ...,
+        is_safe: _builtins.bool = ...,
         revert: _builtins.str = ...,
         keep_paused: _abc.Iterable[_builtins.str] | None = ...,
         timeout: _builtins.int = ...,
@@ -6362,7 +6362,7 @@ class ReleaseOptions(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["inputs", b"inputs", "origin", b"origin"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_errors", b"accepts_errors", "by", b"by", "client_host", b"client_host", "client_user", b"client_user", "commit", b"commit", "commit_time", b"commit_time", "inputs", b"inputs", "is_dirty", b"is_dirty", "is_ordered", b"is_ordered", "is_restart", b"is_restart", "is_strict", b"is_strict", "keep_paused", b"keep_paused", "may_stop_first", b"may_stop_first", "message", b"message", "origin", b"origin", "revert", b"revert", "timeout", b"timeout"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_errors", b"accepts_errors", "by", b"by", "client_host", b"client_host", "client_user", b"client_user", "commit", b"commit", "commit_time", b"commit_time", "inputs", b"inputs", "is_dirty", b"is_dirty", "is_restart", b"is_restart", "is_safe", b"is_safe", "is_strict", b"is_strict", "keep_paused", b"keep_paused", "may_stop_first", b"may_stop_first", "message", b"message", "origin", b"origin", "revert", b"revert", "timeout", b"timeout"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -28,8 +28,8 @@ def manifest_of(config: bytes, layers: Sequence[Descriptor]) -> bytes:
 
 
 def index_of(manifests: Sequence[Descriptor]) -> bytes:
-    ordered = sorted(manifests, key=lambda manifest: manifest["digest"])
-    return canonical_json({"schemaVersion": 2, "mediaType": INDEX, "manifests": ordered})
+    by_digest = sorted(manifests, key=lambda manifest: manifest["digest"])
+    return canonical_json({"schemaVersion": 2, "mediaType": INDEX, "manifests": by_digest})
 
 
 def canonical_json(value: object) -> bytes:

@@ -15,7 +15,7 @@ class Objection:
 
 
 @dataclass(frozen=True, slots=True)
-class NodeVerdict:
+class NodeFit:
     """Whether a node can run one more task of a service."""
 
     node_id: str = ""
@@ -42,7 +42,7 @@ class Explanation:
     waiting: int = 0
     """The number of tasks that wait for a node."""
     message: str = ""
-    nodes: tuple[NodeVerdict, ...] = ()
+    nodes: tuple[NodeFit, ...] = ()
     """Sorted by hostname."""
     volumes: tuple[str, ...] = ()
     """Problems with the service's volumes, each with its remedy."""

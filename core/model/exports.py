@@ -22,7 +22,7 @@ from core.model.container import (
 from core.model.cron import CronResult, CronRun, CronStatus, DroppedTimes
 from core.model.dns import DNSClient, DNSService, DNSZone
 from core.model.environments import Environment
-from core.model.explanation import Explanation, NodeVerdict, Objection
+from core.model.explanation import Explanation, NodeFit, Objection
 from core.model.images import (
     AddedImage,
     Blob,
@@ -274,12 +274,12 @@ __all__ = [
     "NetworkUpdate",
     "Node",
     "NodeDescription",
+    "NodeFit",
     "NodeImages",
     "NodeReport",
     "NodeSpec",
     "NodeState",
     "NodeStatus",
-    "NodeVerdict",
     "NodeVolumes",
     "Notification",
     "Notifier",

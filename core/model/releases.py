@@ -37,8 +37,9 @@ class ReleaseInputs:
 
 @dataclass(frozen=True, slots=True)
 class ReleaseOptions:
-    is_ordered: bool = False
-    """Whether an update waits for all its changed dependencies. It always waits for one-shot services."""
+    is_safe: bool = False
+    """Whether the policy is `safe`. An update then waits for all its changed dependencies, not only for one-shot
+    services. The API calls this `Ordered`."""
     revert: str = ""
     keep_paused: tuple[str, ...] = ()
     """The names of the services whose failure action `pause` is the user's choice, and not the default."""

@@ -56,8 +56,8 @@ class Upstream:
             for waiter in self._pending.pop(key):
                 waiter(reply)
 
-        ordered = sorted(servers, key=lambda server: self._avoided.get(server, 0) > self.loop.now)
-        _Lookup(self, message, query, ordered, tcp, finish)
+        best_first = sorted(servers, key=lambda server: self._avoided.get(server, 0) > self.loop.now)
+        _Lookup(self, message, query, best_first, tcp, finish)
 
     def avoid(self, server: str) -> None:
         if len(self._avoided) >= MAX_AVOIDED:

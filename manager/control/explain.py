@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from core.ids import IdSource
 from core.model import (
     Explanation,
-    NodeVerdict,
+    NodeFit,
     Service,
     ServiceSpec,
     Task,
@@ -31,7 +31,7 @@ from manager.rules.impairments import impairment_text
 from manager.rules.pressure import pressure_text, shortages_of
 from manager.rules.tasks import example_task, host_of, is_dead, is_live
 from manager.rules.update_order import ORDERED
-from manager.scheduler.fits import verdicts
+from manager.scheduler.fits import node_fits
 from manager.state.controller_runner import ControllerRunner
 from manager.state.store import Transaction, View
 from manager.storage.paths import advice
@@ -66,13 +66,13 @@ def explain_service(scratch: Scratch, service: Service) -> Explanation:
         nodes=tuple(
             _with_failures(
                 scratch.tx,
-                verdict,
+                fit,
                 failed,
                 is_partial,
-                (unserved.get(verdict.node_id, ""), unconnected.get(verdict.node_id, "")),
+                (unserved.get(fit.node_id, ""), unconnected.get(fit.node_id, "")),
                 scratch.now,
             )
-            for verdict in _verdicts(scratch, waiting[0] if waiting else example_task(service))
+            for fit in _node_fits(scratch, waiting[0] if waiting else example_task(service))
         ),
         volumes=tuple(problems.of_service(scratch.tx, service, scratch.now)),
     )
@@ -90,7 +90,7 @@ def explain_task(scratch: Scratch, task: Task) -> Explanation:
         message = _state_on_node(scratch.tx, task)
     else:
         message = "the task was stopped before it had a node"
-    found = _verdicts(scratch, task) if waits else ()
+    found = _node_fits(scratch, task) if waits else ()
     return Explanation(
         service_id=task.service_id,
         service_name=task.service_name,
@@ -98,7 +98,7 @@ def explain_task(scratch: Scratch, task: Task) -> Explanation:
         node_id=task.node_id,
         waiting=int(waits),
         message=message,
-        nodes=tuple(verdict for verdict in found if task.node_id in ("", verdict.node_id)),
+        nodes=tuple(fit for fit in found if task.node_id in ("", fit.node_id)),
         volumes=tuple(problems.of_task(scratch.tx, task, scratch.now)) if is_live(task) else (),
     )
 
@@ -121,16 +121,16 @@ def dry_run(scratch: Scratch, service_id: str, spec: ServiceSpec, ids: IdSource)
     tasks = list(tx.tasks_of_service(service_id))
     waiting = [task for task in tasks if is_waiting(task)]
     planned = Counter(task.node_id for task in tasks if not is_waiting(task))
-    found = _verdicts(scratch, waiting[0] if waiting else example_task(service))
+    found = _node_fits(scratch, waiting[0] if waiting else example_task(service))
     return Explanation(
         service_name=spec.name,
         waiting=len(waiting),
         message=summary(service, waiting, len(tasks), planned=True),
         nodes=tuple(
             # The new service has no real tasks yet, so `tasks` is 0.
-            replace(verdict, tasks=0, planned=number, objections=verdict.objections if waiting or not number else ())
-            for verdict in found
-            for number in (planned[verdict.node_id],)
+            replace(fit, tasks=0, planned=number, objections=fit.objections if waiting or not number else ())
+            for fit in found
+            for number in (planned[fit.node_id],)
         ),
     )
 
@@ -153,8 +153,8 @@ def _state_on_node(view: View, task: Task) -> str:
     return message
 
 
-def _verdicts(scratch: Scratch, task: Task) -> tuple[NodeVerdict, ...]:
-    found, service = verdicts(scratch.tx, task, scratch.suspects), scratch.tx.service(task.service_id)
+def _node_fits(scratch: Scratch, task: Task) -> tuple[NodeFit, ...]:
+    found, service = node_fits(scratch.tx, task, scratch.suspects), scratch.tx.service(task.service_id)
     if service is None or not (task.spec.container.mounts or task.spec.container.run_options):
         return found
     return tuple(
@@ -166,16 +166,16 @@ def _verdicts(scratch: Scratch, task: Task) -> tuple[NodeVerdict, ...]:
 
 
 def _with_failures(
-    view: View, verdict: NodeVerdict, failed: Sequence[Task], is_partial: bool, problems: Iterable[str], now: int
-) -> NodeVerdict:
+    view: View, fit: NodeFit, failed: Sequence[Task], is_partial: bool, problems: Iterable[str], now: int
+) -> NodeFit:
     """`is_partial` is true if more tasks have failed than `failed`."""
-    here = [task for task in failed if task.node_id == verdict.node_id]
+    here = [task for task in failed if task.node_id == fit.node_id]
     prefix = "at least " if is_partial else ""
     failures = f"{prefix}{describe(here, now)}: {remedy(view, here[-1])}" if here else ""
-    shortages = shortages_of(view.node(verdict.node_id))
+    shortages = shortages_of(view.node(fit.node_id))
     pressure = pressure_text(shortages) if shortages else ""
-    impairment = impairment_text(view.node(verdict.node_id))
-    return replace(verdict, failures="; ".join(filter(None, (impairment, pressure, failures, *problems))))
+    impairment = impairment_text(view.node(fit.node_id))
+    return replace(fit, failures="; ".join(filter(None, (impairment, pressure, failures, *problems))))
 
 
 def _message(service: Service, waiting: Collection[Task], total: int, found: Iterable[Finding]) -> str:

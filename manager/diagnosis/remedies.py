@@ -27,7 +27,7 @@ from manager.diagnosis.shares import CHECK_THE_SERVER
 from manager.finding import Remedy
 from manager.rules.ingress_network import ingress_bindings
 from manager.rules.pressure import named
-from manager.rules.tasks import host_of, is_dirty, is_interrupted_server, was_evicted
+from manager.rules.tasks import host_of, is_dirty, is_interrupted_server, was_rejected_by_manager
 from manager.rules.teams import team_of
 from manager.scheduler.failures import FAILURE_WINDOW
 from manager.scheduler.requirements import OVERLAY
@@ -213,7 +213,7 @@ def reason_of(task: Task) -> str:
 
 def is_fault_of_the_host(task: Task) -> bool:
     """Return whether the task's failure says nothing about the next task."""
-    if task.is_excused or task.is_leaving or was_evicted(task):
+    if task.is_excused or task.is_leaving or was_rejected_by_manager(task):
         return True
     return was_ended_by_host(task)
 

@@ -206,7 +206,7 @@ class RouteCheck:
         servers: Sequence[tuple[Task, RouteServer]],
         others: Sequence[Finding],
     ) -> Iterator[Finding]:
-        """Yield which tasks refuse connections, and the verdict unless it follows from the `others`."""
+        """Yield which tasks refuse connections, and the conclusion unless it follows from the `others`."""
         status = self._statuses.get((service.id, route.key), RouteStatus(service.id, route.key))
         ids = status.refusing
         refusing = [(task, server.port_for(route)) for task, server in servers if task.id in ids]

@@ -87,8 +87,8 @@ def departures(view: View, node: Node) -> list[Departure]:
 def _matters(view: View, task: Task) -> bool:
     """Return false for a router, and for a waiting successor whose predecessor can keep running."""
     old = view.task(task.replaces)
-    is_spare = old is not None and is_live(old) and not must_leave(view.node(old.node_id))
-    return not (is_spare or is_router(task))
+    can_wait = old is not None and is_live(old) and not must_leave(view.node(old.node_id))
+    return not (can_wait or is_router(task))
 
 
 def _settled(view: View, node: Node) -> View:

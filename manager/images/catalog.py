@@ -128,10 +128,15 @@ def remove_image(tx: Transaction, ref: str) -> None:
 
 
 def prune_images(
-    tx: Transaction, now: int, min_age: int, kept_builds: int, needs_space: bool = False, spared: Collection[str] = ()
+    tx: Transaction,
+    now: int,
+    min_age: int,
+    kept_builds: int,
+    needs_space: bool = False,
+    protected: Collection[str] = (),
 ) -> list[Image]:
     """Delete the unused images, and return them. The arguments are those of `unused_images`."""
-    unused = unused_images(tx, now, min_age, kept_builds, needs_space, spared)
+    unused = unused_images(tx, now, min_age, kept_builds, needs_space, protected)
     for image in unused:
         tx.delete(Image, image.id)
     return unused

@@ -100,7 +100,7 @@ class ImageKeeper:
     def _clean_up(self, tx: Transaction, now: int) -> None:
         abandoned = abandoned_names(tx.all(Image), users_by_image(tx))
         self._kept_until = {name: self._kept_until.get(name, now + KEPT_AFTER_REMOVAL) for name in abandoned}
-        spared = {name for name, until in self._kept_until.items() if now < until}
-        prune_images(tx, now, MIN_AGE, KEPT_BUILDS, spared=spared)
+        protected = {name for name, until in self._kept_until.items() if now < until}
+        prune_images(tx, now, MIN_AGE, KEPT_BUILDS, protected=protected)
         has_young = any(now < deletion_time(tx, last_upload(image), MIN_AGE) for image in tx.all(Image))
-        self._clean_up_at = now + CLEAN_UP_DELAY if has_young or spared else None
+        self._clean_up_at = now + CLEAN_UP_DELAY if has_young or protected else None

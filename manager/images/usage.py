@@ -108,16 +108,16 @@ def unused_images(
     min_age: int = MIN_AGE,
     kept_builds: int = KEPT_BUILDS,
     needs_space: bool = False,
-    spared: Collection[str] = (),
+    protected: Collection[str] = (),
 ) -> list[Image]:
     """Return the images that nothing uses, except the last builds of each name and images younger than `min_age`.
 
     With `needs_space`, earlier builds are returned at any age. The `abandoned_names` keep no last builds, unless
-    they are `spared`.
+    they are `protected`.
     """
     images = sorted(view.all(Image), key=lambda image: (-image.pushed_at, image.id))
     users = users_by_image(view) if images else {}
-    abandoned = abandoned_names(images, users).difference(spared)
+    abandoned = abandoned_names(images, users).difference(protected)
     builds: dict[str, int] = defaultdict(int)
     unused = []
     for image in images:

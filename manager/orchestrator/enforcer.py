@@ -18,7 +18,7 @@ from manager.rules.tasks import (
 )
 from manager.state.store import Event, EventKind, Transaction, View
 from manager.state.worklist import Worklist
-from manager.stops.gate import evict, reason_to_leave
+from manager.stops.gate import reason_to_leave, reject
 from manager.stops.guards import Wait
 from manager.stops.postponed import Postponed
 
@@ -80,7 +80,7 @@ class ConstraintEnforcer:
             return move(tx, service, task, reason, self._ids, now)
         if reason is StopReason.NODE_HANGS:
             task = tx.change(task, is_excused=True)
-        return evict(tx, task, reason, now)
+        return reject(tx, task, reason, now)
 
 
 class _FreeResources:

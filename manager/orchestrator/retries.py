@@ -14,7 +14,7 @@ from manager.rules.impairments import hang_of
 from manager.rules.paths import is_only_place
 from manager.rules.pressure import never_started, shortages_of
 from manager.rules.releases import active_release
-from manager.rules.tasks import END_OF_STREAK, is_wanted, may_have, run_time, service_for, was_rejected
+from manager.rules.tasks import END_OF_STREAK, is_wanted, may_have, run_time, service_for, was_rejected_by_node
 from manager.rules.unnamed import has_unnamed_data
 from manager.rules.update_order import has_local_data, may_run_twice
 from manager.rules.waits import is_irreplaceable
@@ -70,7 +70,7 @@ def backoff_end(view: View, service: Service, task: Task, now: int) -> int:
 
     The backoff of rejected tasks begins when each eligible node has had its try.
     """
-    if not was_rejected(task) and not _ran_out_of_memory_again(task):
+    if not was_rejected_by_node(task) and not _ran_out_of_memory_again(task):
         return 0
     if task.is_excused or task.spec_version != service_for(service, task).spec_version:
         return 0

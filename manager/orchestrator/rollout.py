@@ -143,9 +143,9 @@ class Rollout:
         The number of running tasks must not decrease. So return a slot whose old task has no node. Or return a slot
         whose old task blocks a new task of another slot: when the old task stops, that new task can run instead.
         """
-        spared = min(self.slots.count(Trait.UNPLACEABLE), self._allowed_unplaced())
-        busy = self.slots.count(Phase.STARTING, Phase.DELAYED) - spared
-        if config.order is UpdateOrder.START_FIRST or spared <= 0 or busy >= config.parallelism:
+        uncounted = min(self.slots.count(Trait.UNPLACEABLE), self._allowed_unplaced())
+        busy = self.slots.count(Phase.STARTING, Phase.DELAYED) - uncounted
+        if config.order is UpdateOrder.START_FIRST or uncounted <= 0 or busy >= config.parallelism:
             return None
         blocked = self.slots.first_waiting_task(Trait.UNPLACEABLE)
         assert blocked is not None

@@ -53,7 +53,7 @@ from manager.rules.tasks import (
     spec_changed,
     successor,
     was_placed,
-    was_rejected,
+    was_rejected_by_node,
 )
 from manager.rules.update_order import is_ordered, is_safe
 from manager.state.store import Event, EventKind, Slot, Transaction, View, slot_of
@@ -249,7 +249,7 @@ class UpdateSupervisor:
         old = in_order(filter(holds_slot, tasks))
         kept = _most_advanced(old)
         last = in_order(tasks)[-1]
-        is_retry = last.spec_version == service.spec_version and (last.is_excused or was_rejected(last))
+        is_retry = last.spec_version == service.spec_version and (last.is_excused or was_rejected_by_node(last))
         new = successor(service, last if is_retry else kept, self._ids, now)  # a retry continues the count of failures
         start_first = config.order is UpdateOrder.START_FIRST
         if start_first:
@@ -259,13 +259,13 @@ class UpdateSupervisor:
         tx.create(new)
         for task in old:
             # A task with the desired state READY has not been started. Neither has one that waits for dependencies.
-            if task is not kept or _is_spare(tx, service, task):
+            if task is not kept or _is_surplus(tx, service, task):
                 stop(tx, task, StopReason.UNDONE)
             elif not start_first or task.desired_state < TaskState.RUNNING or service.wait_reason:
                 stop(tx, task, StopReason.UPDATE, now)
 
 
-def _is_spare(view: View, service: Service, task: Task) -> bool:
+def _is_surplus(view: View, service: Service, task: Task) -> bool:
     """Return whether the task is still starting while another one serves in its slot. It would only take up room."""
     if condition_of(view, task) is not Condition.STARTING or not is_safe(view, service):
         return False

@@ -11,7 +11,7 @@ READY = (Progress.WATCHING, Progress.RETIRING, Progress.DONE)
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
+class Standing:
     progress: Progress
     waits_for: Sequence[str] = ()
     """Without these, a waiting service is due, and a ready one gets its clients."""

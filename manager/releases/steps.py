@@ -23,7 +23,7 @@ from manager.releases.plan.services import method_of
 from manager.releases.renames import hand_over, takes_over
 from manager.releases.restarts import force_update_of, refill
 from manager.releases.sparing import stays_broken, with_returned, with_spared
-from manager.releases.standing import READY, Verdict
+from manager.releases.standing import READY, Standing
 from manager.releases.stopping import start_stopped, stop_service
 from manager.releases.switch.decisions import follow_method, give_room, switch_due
 from manager.releases.switch.pools import move_pools
@@ -80,59 +80,59 @@ def advance(tx: Transaction, stack: str, leader: Leader, now: int, may_expire: b
         release = leader.watches.store_counts_before(tx, release, now)
     if pending_backups(release) and _back_up(tx, release, leader.ids, now):
         return True
-    verdicts = Judge(tx, release, routing, now).verdicts()
+    standings = Judge(tx, release, routing, now).standings()
     if release.state == State.REVERTING:
-        return _advance_revert(tx, release, verdicts, leader.ids, now, may_expire)
+        return _advance_revert(tx, release, standings, leader.ids, now, may_expire)
     mark = tx.mark
-    cause = _first_cause(verdicts)
+    cause = _first_cause(standings)
     if cause is None and leader.watches is not None and release.watch is not None and not release.watch.is_over:
-        cause = leader.watches.judge(tx, release, verdicts, now)
+        cause = leader.watches.judge(tx, release, standings, now)
     if cause is None and release.state == State.RUNNING:
-        cause = _advance_running(tx, release, verdicts, leader, now)
+        cause = _advance_running(tx, release, standings, leader, now)
     if cause is None and tx.mark == mark and may_expire and not is_past_watch(release):
-        cause = _expired(tx, release, verdicts, now)
+        cause = _expired(tx, release, standings, now)
     if cause is not None:
         _fail(tx, _stored(tx, release), cause)
     return tx.mark > mark and active_release(tx, stack) is not None
 
 
 def _advance_running(
-    tx: Transaction, release: Release, verdicts: Mapping[str, Verdict], leader: Leader, now: int
+    tx: Transaction, release: Release, standings: Mapping[str, Standing], leader: Leader, now: int
 ) -> ReleaseCause | None:
     """Send the due services, or else watch the release, or else end it. Return the cause if it fails."""
     mark = tx.mark
-    refusal = _send_due(tx, release, verdicts, leader.ids, now)
+    refusal = _send_due(tx, release, standings, leader.ids, now)
     if refusal is not None or tx.mark > mark:
         return refusal
     if release.watch is None or release.watch.is_over:
-        if _have_ended(verdicts):
+        if _have_ended(standings):
             _finish(tx, release)
         return None
-    switch_due(tx, release, verdicts, now)
-    hand_over(tx, release, [name for name, item in verdicts.items() if item.progress not in READY or item.waits_for])
-    withdraw_names(tx, release, verdicts)
-    move_pools(tx, release, verdicts, now)
+    switch_due(tx, release, standings, now)
+    hand_over(tx, release, [name for name, item in standings.items() if item.progress not in READY or item.waits_for])
+    withdraw_names(tx, release, standings)
+    move_pools(tx, release, standings, now)
     give_room(tx, _stored(tx, release), now)
     if tx.mark > mark or leader.watches is None:
         return None
-    return leader.watches.end_if_over(tx, release, verdicts, now)
+    return leader.watches.end_if_over(tx, release, standings, now)
 
 
 def _advance_revert(
-    tx: Transaction, release: Release, verdicts: Mapping[str, Verdict], ids: IdSource, now: int, may_expire: bool
+    tx: Transaction, release: Release, standings: Mapping[str, Standing], ids: IdSource, now: int, may_expire: bool
 ) -> bool:
     awaited = [member.name for member in changed_services(release) if member.spared in ("", Spared.RETURNED)]
-    verdicts = {name: verdicts[name] for name in awaited}
+    standings = {name: standings[name] for name in awaited}
     mark = tx.mark
-    refusal = _send_due(tx, release, verdicts, ids, now)
+    refusal = _send_due(tx, release, standings, ids, now)
     if tx.mark > mark:
         return True
-    if _have_ended(verdicts):
+    if _have_ended(standings):
         _finish(tx, release)
         return False
-    cause = refusal or _first_cause(verdicts)
+    cause = refusal or _first_cause(standings)
     if cause is None and may_expire:
-        cause = _expired(tx, release, verdicts, now)
+        cause = _expired(tx, release, standings, now)
     if cause is None:
         return False
     if _return_to_new_version(tx, release, cause, ids, now):
@@ -160,12 +160,12 @@ def _return_to_new_version(tx: Transaction, release: Release, failure: ReleaseCa
     return True
 
 
-def _first_cause(verdicts: Mapping[str, Verdict]) -> ReleaseCause | None:
-    return next((verdict.cause for verdict in verdicts.values() if verdict.cause), None)
+def _first_cause(standings: Mapping[str, Standing]) -> ReleaseCause | None:
+    return next((standing.cause for standing in standings.values() if standing.cause), None)
 
 
-def _have_ended(verdicts: Mapping[str, Verdict]) -> bool:
-    return all(verdict.progress in _ENDS for verdict in verdicts.values())
+def _have_ended(standings: Mapping[str, Standing]) -> bool:
+    return all(standing.progress in _ENDS for standing in standings.values())
 
 
 def _stored(view: View, release: Release) -> Release:
@@ -282,15 +282,15 @@ def _must_run_again(view: View, service: Service, spec: ServiceSpec) -> bool:
 
 
 def _send_due(
-    tx: Transaction, release: Release, verdicts: Mapping[str, Verdict], ids: IdSource, now: int
+    tx: Transaction, release: Release, standings: Mapping[str, Standing], ids: IdSource, now: int
 ) -> ReleaseCause | None:
     """Send the services that wait for nothing. Return the first refusal; a revert continues after it."""
     services = services_of(tx, release.stack)
     size = 0
     refusal = None
     for member in changed_services(release):
-        verdict = verdicts.get(member.name)
-        if verdict is None or verdict.progress is not Progress.WAITING or verdict.waits_for:
+        standing = standings.get(member.name)
+        if standing is None or standing.progress is not Progress.WAITING or standing.waits_for:
             continue
         mark = tx.mark
         try:
@@ -308,17 +308,17 @@ def _send_due(
     return refusal
 
 
-def _expired(view: View, release: Release, verdicts: Mapping[str, Verdict], now: int) -> ReleaseCause | None:
+def _expired(view: View, release: Release, standings: Mapping[str, Standing], now: int) -> ReleaseCause | None:
     if release.meta.version == PENDING or not is_past_timeout(release, now):
         return None
     is_teams = team_of(view, release.stack) is not None
     timeout = 0 if release.state == State.REVERTING else release.options.timeout
     if timeout and release.options.revert != Revert.NEVER:  # without a revert, it ends only the client's wait
-        return stalled(release, Cause.DEADLINE, timeout, verdicts, is_teams)
-    last_progress = max([release.meta.updated_at, *(verdict.active_until for verdict in verdicts.values())])
+        return stalled(release, Cause.DEADLINE, timeout, standings, is_teams)
+    last_progress = max([release.meta.updated_at, *(standing.active_until for standing in standings.values())])
     if release.state == State.WAITING or now < last_progress + PROGRESS_LIMIT:
         return None
-    return stalled(release, Cause.NO_PROGRESS, PROGRESS_LIMIT, verdicts, is_teams)
+    return stalled(release, Cause.NO_PROGRESS, PROGRESS_LIMIT, standings, is_teams)
 
 
 def _fail(tx: Transaction, release: Release, cause: ReleaseCause) -> None:

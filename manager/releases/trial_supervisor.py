@@ -15,7 +15,7 @@ from manager.routing.traffic import Traffic
 from manager.rules.images import last_fetch
 from manager.rules.releases import is_timed_by_release, services_of
 from manager.rules.sidecars import tasks_beside
-from manager.rules.tasks import ended_by_itself, is_wanted, was_evicted
+from manager.rules.tasks import ended_by_itself, is_wanted, was_rejected_by_manager
 from manager.state.store import Event, Transaction, View
 from manager.state.worklist import Timers, Worklist
 from manager.transactions.trials import undo_trial
@@ -106,7 +106,7 @@ class TrialSupervisor:
 def _failed_task(new_tasks: Iterable[Task], refusing_since: Mapping[str, int], now: int) -> UpdateFailure | None:
     """Return the failure of a new task that has ended or refuses connections, if any."""
     for task in new_tasks:
-        if ended_by_itself(task) and not was_evicted(task):
+        if ended_by_itself(task) and not was_rejected_by_manager(task):
             return early_end(task)
         if now >= refusing_since.get(task.id, now) + OPENING_TIME:
             return task_problem(task, f"has refused the routers' connections for {format_duration(OPENING_TIME)}")

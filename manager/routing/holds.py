@@ -31,7 +31,7 @@ _RESTARTS = (
     StopReason.BACKUP,
 )
 """After these stops, a successor without a node may only be waiting for the old task's room or data."""
-_EVICTIONS = (StopReason.DRAIN, StopReason.CONSTRAINT, StopReason.TEAM, StopReason.RESOURCES, StopReason.ENCRYPTION)
+_OFF_THE_NODE = (StopReason.DRAIN, StopReason.CONSTRAINT, StopReason.TEAM, StopReason.RESOURCES, StopReason.ENCRYPTION)
 
 
 class PlannedHold(NamedTuple):
@@ -91,7 +91,7 @@ def _stopped_for_successor(view: View, slot: Sequence[Task]) -> Task | None:
     recent = [task for task in served if task not in lost or task.status.started_at == last_start]
     last = max(reversed(recent), key=lambda task: task.meta.updated_at)
     coming = [task for task in slot if is_wanted(task)]
-    if last.stop_reason in _EVICTIONS:
+    if last.stop_reason in _OFF_THE_NODE:
         return None if all(map(is_unplaceable, coming)) else last
     return last if coming and last.stop_reason in _RESTARTS else None
 

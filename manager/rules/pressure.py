@@ -6,7 +6,7 @@ from core.levels import LEVEL_0_5
 from core.model import Node, Shortage, Task
 from core.model.status import ReportCode
 from manager.rules.impairments import impairment_of
-from manager.rules.tasks import was_rejected
+from manager.rules.tasks import was_rejected_by_node
 
 _NOUNS: dict[str, str] = {Shortage.DISK: "disk space", Shortage.PIDS: "process ids"}
 
@@ -38,7 +38,7 @@ def pressure_text(shortages: Iterable[str]) -> str:
 
 def never_started(task: Task) -> bool:
     """Return whether the task has failed before its command began to run."""
-    return was_rejected(task) or task.status.start_failed
+    return was_rejected_by_node(task) or task.status.start_failed
 
 
 def may_be_node_fault(task: Task) -> bool:

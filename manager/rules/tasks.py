@@ -95,7 +95,7 @@ def label_of(view: View, task: Task) -> str:
     return f"{task.service_name}{slot} on {host_of(view, task)}"
 
 
-def was_evicted(task: Task) -> bool:
+def was_rejected_by_manager(task: Task) -> bool:
     """Return whether a manager has rejected the task. Its container may still run."""
     return task.status.state is TaskState.REJECTED and task.status.message in (
         UNMET_CONSTRAINTS,
@@ -105,9 +105,9 @@ def was_evicted(task: Task) -> bool:
     )
 
 
-def was_rejected(task: Task) -> bool:
+def was_rejected_by_node(task: Task) -> bool:
     """Return whether the task's node could not prepare it, for example because a pull has failed."""
-    return task.status.state is TaskState.REJECTED and not was_evicted(task)
+    return task.status.state is TaskState.REJECTED and not was_rejected_by_manager(task)
 
 
 def was_placed(task: Task) -> bool:
@@ -132,7 +132,7 @@ def in_order(tasks: Iterable[Task]) -> list[Task]:
 
 
 def later_than(task: Task, tasks: Sequence[Task]) -> Sequence[Task]:
-    """Return those of the ordered `tasks` that follow `task`."""
+    """Return those of the sorted `tasks` that follow `task`."""
     task_ids = [other.id for other in tasks]
     return tasks[task_ids.index(task.id) + 1 :]
 
@@ -386,7 +386,7 @@ def successor(service: Service, task: Task, ids: IdSource, now: int) -> Task:
         count=earlier.count + 1,
         last=task.status,
         node_id=task.node_id,
-        rejections=earlier.rejections + 1 if was_rejected(task) else 0,
+        rejections=earlier.rejections + 1 if was_rejected_by_node(task) else 0,
         excused=earlier.excused + task.is_excused,
     )
     return replace(new, failures=streak)

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterable
 
-from core.model import MainTask, Node, NodeVerdict, Objection, Task, TaskState
+from core.model import MainTask, Node, NodeFit, Objection, Task, TaskState
 from manager.rules.paths import admits_all, uses_of
 from manager.rules.sidecars import main_task_of, shares_of, sidecars_of
 from manager.scheduler.advice import name_of, objection
@@ -14,17 +14,17 @@ from manager.scheduler.sidecars import joint_requirements, unplaced_sidecars
 from manager.state.store import View
 
 
-def verdicts(view: View, wanted: Task, suspects: Collection[str]) -> tuple[NodeVerdict, ...]:
+def node_fits(view: View, wanted: Task, suspects: Collection[str]) -> tuple[NodeFit, ...]:
     """Return each node's objections to the task `wanted`. The nodes are sorted by hostname.
 
     `suspects` are the ids of nodes whose connection is broken.
     """
-    return _verdicts(view.nodes(), view.tasks(), suspects, wanted, view)
+    return _node_fits(view.nodes(), view.tasks(), suspects, wanted, view)
 
 
-def _verdicts(
+def _node_fits(
     nodes: Iterable[Node], tasks: Iterable[Task], suspects: Collection[str], wanted: Task, view: View
-) -> tuple[NodeVerdict, ...]:
+) -> tuple[NodeFit, ...]:
     cache = RequirementsCache()
     mirror = Nodes(cache, suspects.__contains__)
     for node in nodes:
@@ -32,7 +32,7 @@ def _verdicts(
     for task in tasks:
         mirror.observe(task)
     requirements = joint_requirements([current_requirements(task, view) for task in _group_of(view, wanted)])
-    return tuple(_verdict(info, wanted.service_id, requirements) for info in sorted(mirror, key=name_of))
+    return tuple(_fit(info, wanted.service_id, requirements) for info in sorted(mirror, key=name_of))
 
 
 def could_replace(view: View, task: Task, other: Task, suspects: Collection[str] = ()) -> bool:
@@ -41,8 +41,8 @@ def could_replace(view: View, task: Task, other: Task, suspects: Collection[str]
     if node is None or task.node_id not in ("", node.id):
         return False
     left = (held for held in view.tasks_of_node(node.id) if main_task_of(view, held).id != other.id)
-    (verdict,) = _verdicts([node], left, suspects, task, view)
-    return not verdict.objections
+    (fit,) = _node_fits([node], left, suspects, task, view)
+    return not fit.objections
 
 
 def fits_any_node(view: View, task: Task) -> bool:
@@ -52,10 +52,10 @@ def fits_any_node(view: View, task: Task) -> bool:
 
 def objections_on(view: View, task: Task, node: Node) -> tuple[Objection, ...]:
     """Return why the node cannot run `task` beside its present tasks."""
-    (verdict,) = _verdicts([node], view.tasks_of_node(node.id), (), task, view)
+    (fit,) = _node_fits([node], view.tasks_of_node(node.id), (), task, view)
     if admits_all(uses_of(view, view.service(task.service_id), task.spec), node):
-        return verdict.objections
-    return (*verdict.objections, Objection("paths", ("lacks a path that the task mounts",)))
+        return fit.objections
+    return (*fit.objections, Objection("paths", ("lacks a path that the task mounts",)))
 
 
 def _group_of(view: View, task: Task) -> list[Task]:
@@ -70,12 +70,12 @@ def _group_of(view: View, task: Task) -> list[Task]:
     return [task, *sidecars]
 
 
-def _verdict(info: NodeInfo, service_id: str, requirements: Requirements) -> NodeVerdict:
+def _fit(info: NodeInfo, service_id: str, requirements: Requirements) -> NodeFit:
     objections = (
         objection(item.name, list(item.advise(requirements, info)))
         for item in filters_for(requirements)
         if not item.accepts(requirements, info)
     )
-    return NodeVerdict(
+    return NodeFit(
         node_id=info.id, hostname=name_of(info), tasks=info.tasks_of(service_id), objections=tuple(objections)
     )

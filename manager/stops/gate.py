@@ -95,7 +95,7 @@ def stop(tx: Transaction, task: Task, reason: StopReason, now: int = 0, *, remov
     return wait
 
 
-def evict(tx: Transaction, task: Task, reason: StopReason, now: int) -> Wait | None:
+def reject(tx: Transaction, task: Task, reason: StopReason, now: int) -> Wait | None:
     """Reject a live task, as Swarm does on a node that has become unsuitable, or return what this waits for."""
     wait = why_must_stay(tx, task, reason, now)
     if wait is None:

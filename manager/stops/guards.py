@@ -59,7 +59,7 @@ from manager.state.store import Slot, View
 
 ROOM_WAIT = 5 * SECOND
 """How long (ns) a new task may lack a node before old tasks have to make room."""
-_EVICTIONS = (StopReason.RESOURCES, StopReason.ENCRYPTION)
+_REJECTIONS = (StopReason.RESOURCES, StopReason.ENCRYPTION)
 _MOVES = (StopReason.DRAIN, StopReason.CONSTRAINT)
 
 
@@ -97,9 +97,9 @@ Guard = Callable[[Stop], Wait | None]
 
 
 def running_job(stop: Stop) -> Wait | None:
-    """Let a job or a migration finish. Outside the policy `safe`, an eviction does not wait, as in Swarm."""
-    is_eviction = stop.reason in _EVICTIONS or (stop.reason is StopReason.CONSTRAINT and not stop.task.slot)
-    if is_eviction and not is_safe(stop.view, stop.service):
+    """Let a job or a migration finish. Outside the policy `safe`, a rejection does not wait, as in Swarm."""
+    is_rejection = stop.reason in _REJECTIONS or (stop.reason is StopReason.CONSTRAINT and not stop.task.slot)
+    if is_rejection and not is_safe(stop.view, stop.service):
         return None
     if may_still_run(stop.view, stop.task) and runs_to_its_end(stop.view, stop.task):
         return _until_end_of(stop.view, stop.task)

@@ -3,7 +3,7 @@
 from core.model import Service, ServiceSpec
 from manager.rules.logins import login_of, with_login
 from manager.rules.releases import is_same_spec
-from manager.rules.tasks import in_order, is_live, was_rejected
+from manager.rules.tasks import in_order, is_live, was_rejected_by_node
 from manager.rules.teams import keeps_credentials
 from manager.state.store import Transaction, View
 
@@ -32,5 +32,5 @@ def _excuse_rejections(tx: Transaction, service: Service) -> None:
     empty_slots = [tasks for tasks in tx.slots(service.id).values() if not any(map(is_live, tasks))]
     for tasks in empty_slots:
         last = in_order(tasks)[-1]
-        if was_rejected(last) and not last.is_excused:
+        if was_rejected_by_node(last) and not last.is_excused:
             tx.change(last, is_excused=True)

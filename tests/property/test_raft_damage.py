@@ -241,8 +241,8 @@ def test_all_frames_before_the_first_bad_frame_are_read(data: bytes) -> None:
     try:
         for _, payload in read_frames(data):
             whole += frame(payload)
-    except (Torn, Damaged) as verdict:
-        offset = verdict.offset
+    except (Torn, Damaged) as error:
+        offset = error.offset
     assert whole == data[:offset]
 
 

@@ -1,4 +1,4 @@
-"""From an engine's /info to the scheduler's verdict on tasks with CDI devices or GPUs."""
+"""From an engine's /info to the scheduler's objections to tasks with CDI devices or GPUs."""
 
 from dataclasses import replace
 

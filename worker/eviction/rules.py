@@ -51,7 +51,7 @@ class Kind(Enum):
     BUILD = auto()
     UNPROVED = auto()
     TASK = auto()
-    SPARED = auto()
+    PROTECTED = auto()
 
 
 @dataclass(frozen=True, slots=True)
@@ -190,5 +190,5 @@ def _by_service(consumers: Sequence[Consumer]) -> Counter[str]:
 def _main_taker(consumers: Sequence[Consumer], before: Counter[str], least: float) -> Consumer | None:
     """Return the largest task of the service that has grown most, if it has grown by `least` bytes."""
     growth = _by_service(consumers) - before
-    found = [item for item in consumers if item.kind is not Kind.SPARED and growth[item.service_id] >= least]
+    found = [item for item in consumers if item.kind is not Kind.PROTECTED and growth[item.service_id] >= least]
     return max(found, key=lambda item: (growth[item.service_id], item.excess), default=None)

@@ -206,5 +206,5 @@ def _consumer(cgroup: str, task: Task) -> Consumer:
 def _kind_of(task: Task) -> Kind:
     container = task.spec.container
     if is_router(task) or container.oom_score_adj < 0 or (container.run_options or RunOptions()).oom_kill_disable:
-        return Kind.SPARED
+        return Kind.PROTECTED
     return Kind.UNPROVED if task.is_unproved else Kind.TASK

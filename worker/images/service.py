@@ -222,8 +222,8 @@ class ImageService:
                 await self._copies.refresh()
                 is_listed = True
                 if self._is_connected():
-                    ordered = {engine_name(order.reference) for order in self._orders.all}
-                    await self._copies.remove(self._copies.names.intersection(self._orders.deleted) - ordered)
+                    requested = {engine_name(order.reference) for order in self._orders.all}
+                    await self._copies.remove(self._copies.names.intersection(self._orders.deleted) - requested)
             self._changed.set()
 
 

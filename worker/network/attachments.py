@@ -16,11 +16,11 @@ def attachments_of(task: Task, networks: Iterable[KnownNetwork], dns_defaults: D
     # The container's default route uses the first network, so internal networks come last. Most UDP servers respond
     # from the address of the default route, and clients of a published port accept only the one in the ingress network.
     has_udp = any(port.protocol == Protocol.UDP and port.publish_mode == PublishMode.INGRESS for port in task.ports)
-    ordered = sorted(networks, key=lambda item: (item.settings.internal, item.settings.ingress != has_udp, item.id))
+    by_priority = sorted(networks, key=lambda item: (item.settings.internal, item.settings.ingress != has_udp, item.id))
     options = {reference.network_id: reference.driver_options for reference in task.spec.networks}
-    dns = engine_settings(task.spec.container.dns or DNSConfig(), ordered, dns_defaults)
+    dns = engine_settings(task.spec.container.dns or DNSConfig(), by_priority, dns_defaults)
     found = []
-    for network in ordered:
+    for network in by_priority:
         addresses = tuple(item.address.partition("/")[0] for item in task.addresses if item.network_id == network.id)
         found.append(
             Attachment(

@@ -306,7 +306,7 @@ def report_of(
     }
     for name, problem in problems.items():
         volumes[name] = replace(volumes[name], error=problem.error) if problem.error and name in volumes else problem
-    ordered = sorted(volumes.values(), key=lambda volume: (not (volume.volume_id or volume.error), volume.name))
+    by_priority = sorted(volumes.values(), key=lambda volume: (not (volume.volume_id or volume.error), volume.name))
     copies = tuple(
         VolumeCopy(
             copy.name,
@@ -319,4 +319,4 @@ def report_of(
         )
         for copy in inventory.copies
     )
-    return NodeVolumes(tuple(ordered[:MAX_VOLUMES]), copies, jobs, unnamed=inventory.unnamed)
+    return NodeVolumes(tuple(by_priority[:MAX_VOLUMES]), copies, jobs, unnamed=inventory.unnamed)

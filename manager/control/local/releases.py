@@ -30,7 +30,7 @@ class ReleaseCalls(ObjectCalls, RoutingCalls):
         if any(route_fields(item.spec.labels) for item in request.services):
             await self.check_router_image()
         memory = UNMEASURED
-        if request.options.is_ordered and self._measure_memory is not None:
+        if request.options.is_safe and self._measure_memory is not None:
             memory = await self._measure_memory(request.stack)
 
         def check(copy: Scratch) -> ReleaseResult:

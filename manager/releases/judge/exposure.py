@@ -7,7 +7,7 @@ from typing import NamedTuple
 from core.model import Release, ReleasedService, Service, Task
 from core.settings.releases import Action, Method, Progress, Revert
 from core.settings.service import settings_of
-from manager.releases.standing import READY, Verdict
+from manager.releases.standing import READY, Standing
 from manager.rules.clients import has_active_version, is_switched
 from manager.rules.conditions import serving_tasks
 from manager.rules.releases import changed_services, has_mark, is_first, is_past_watch, services_of, unpacked
@@ -32,13 +32,13 @@ def judges_routes(view: View, release: Release) -> bool:
     return not is_first(release) and any(settings_of(service.spec).routes for service in services)
 
 
-def has_all_servers(release: Release, verdicts: Mapping[str, Verdict]) -> bool:
-    return not _unready(release, verdicts)
+def has_all_servers(release: Release, standings: Mapping[str, Standing]) -> bool:
+    return not _unready(release, standings)
 
 
-def exposure_of(view: View, release: Release, verdicts: Mapping[str, Verdict]) -> Exposure:
+def exposure_of(view: View, release: Release, standings: Mapping[str, Standing]) -> Exposure:
     services = services_of(view, release.stack)
-    unready = _unready(release, verdicts)
+    unready = _unready(release, standings)
     if not unready:
         return Exposure(frozenset(services))
     if any(_is_down(view, release, member, services.get(member.name)) for member in unready):
@@ -59,41 +59,41 @@ def exposure_of(view: View, release: Release, verdicts: Mapping[str, Verdict]) -
     return Exposure(frozenset(exposed & routed), is_inherited=is_inherited, is_repairing=is_repairing)
 
 
-def with_waits_for_servers(view: View, release: Release, verdicts: Mapping[str, Verdict]) -> dict[str, Verdict]:
-    """Return the verdicts, in which clients wait for starting services that their new tasks may need.
+def with_waits_for_servers(view: View, release: Release, standings: Mapping[str, Standing]) -> dict[str, Standing]:
+    """Return the standings, in which clients wait for starting services that their new tasks may need.
 
     A switch or rename waits for each server and added service. With other methods, the new tasks get clients as they
     start, so a service with routes waits for its turn. It only waits for added services: these wait for no others.
     """
-    found = dict(verdicts)
+    found = dict(standings)
     if release.watch is None or is_past_watch(release) or release.options.revert == Revert.NEVER:
         return found
     if not judges_routes(view, release):
         return found
     services = services_of(view, release.stack)
     members = _lasting(release)
-    starting = [item for item in members if _is_starting(view, item, services.get(item.name), verdicts[item.name])]
+    starting = [item for item in members if _is_starting(view, item, services.get(item.name), standings[item.name])]
     for member in members:
-        service, verdict = services.get(member.name), verdicts[member.name]
-        if service is None or verdict.waits_for:
+        service, standing = services.get(member.name), standings[member.name]
+        if service is None or standing.waits_for:
             continue
         others = [item for item in starting if item is not member and member.name not in (*item.awaits, *item.after)]
-        if verdict.can_switch or service.is_passive:
-            found[member.name] = replace(verdict, waits_for=[item.name for item in others])
-        elif verdict.progress is Progress.WAITING and settings_of(service.spec).routes and not _switches(member):
+        if standing.can_switch or service.is_passive:
+            found[member.name] = replace(standing, waits_for=[item.name for item in others])
+        elif standing.progress is Progress.WAITING and settings_of(service.spec).routes and not _switches(member):
             added = [item.name for item in others if item.action == Action.CREATE]
-            found[member.name] = replace(verdict, waits_for=added)
+            found[member.name] = replace(standing, waits_for=added)
     return found
 
 
-def _is_starting(view: View, member: ReleasedService, service: Service | None, verdict: Verdict) -> bool:
+def _is_starting(view: View, member: ReleasedService, service: Service | None, standing: Standing) -> bool:
     """Return whether the service will soon serve. One that waits or keeps failing may itself need the new version."""
     if service is None:
-        return not verdict.waits_for
-    if verdict.progress is not Progress.UPDATING or verdict.can_switch or service.wait_reason or is_sidecar(service):
+        return not standing.waits_for
+    if standing.progress is not Progress.UPDATING or standing.can_switch or service.wait_reason or is_sidecar(service):
         return False
     is_canary = service.trial is not None and not service.trial.is_switch
-    if is_canary or (verdict.status is not None and any(slot.failures for slot in verdict.status.slots)):
+    if is_canary or (standing.status is not None and any(slot.failures for slot in standing.status.slots)):
         return False
     return member.action == Action.CREATE or _is_server(view, service)
 
@@ -106,8 +106,8 @@ def _lasting(release: Release) -> list[ReleasedService]:
     return [item for item in changed_services(release) if not (item.is_one_shot or item.is_removed_last)]
 
 
-def _unready(release: Release, verdicts: Mapping[str, Verdict]) -> list[ReleasedService]:
-    return [member for member in _lasting(release) if verdicts[member.name].progress not in READY]
+def _unready(release: Release, standings: Mapping[str, Standing]) -> list[ReleasedService]:
+    return [member for member in _lasting(release) if standings[member.name].progress not in READY]
 
 
 def _is_down(view: View, release: Release, member: ReleasedService, service: Service | None) -> bool:

@@ -20,7 +20,7 @@ from manager.releases.judge.service import ServiceJudge
 from manager.releases.one_shots import busy_one_shots
 from manager.releases.plan.changes import GroupChange
 from manager.releases.plan.services import why_unplaceable
-from manager.releases.standing import READY, Verdict
+from manager.releases.standing import READY, Standing
 from manager.rules.clients import is_switching, listens
 from manager.rules.conditions import serves
 from manager.rules.handover import rivals_of
@@ -69,47 +69,47 @@ class Judge:
         self._now = now
         self._routes = RouteCheck(view, routing, now)
         self._services = services_of(view, release.stack)
-        self._verdicts: dict[str, Verdict] = {}
+        self._standings: dict[str, Standing] = {}
 
-    def verdicts(self) -> dict[str, Verdict]:
-        """Return a verdict for each service that the release changes. It must be its stack's newest release."""
+    def standings(self) -> dict[str, Standing]:
+        """Return a standing for each service that the release changes. It must be its stack's newest release."""
         release = self._release
         has_revert = release.cause and release.options.revert != Revert.NEVER and release.state != State.SUPERSEDED
         judge = self._in_revert if has_revert else self._in_release
         for member in changed_services(release):
-            self._verdicts[member.name] = judge(member, self._services.get(member.name))
-        return self._verdicts if has_revert else with_waits_for_servers(self._view, release, self._verdicts)
+            self._standings[member.name] = judge(member, self._services.get(member.name))
+        return self._standings if has_revert else with_waits_for_servers(self._view, release, self._standings)
 
-    def _in_release(self, member: ReleasedService, service: Service | None) -> Verdict:
+    def _in_release(self, member: ReleasedService, service: Service | None) -> Standing:
         release = self._release
         spec = unpacked(release.specs).wanted.get(member.name)
         if service is None and spec is None:
             return self._of_removed(member)
         if is_past_watch(release) and spec is not None and not has_mark(release, service):
-            return Verdict(Progress.DONE)  # a user has changed or removed it since
+            return Standing(Progress.DONE)  # a user has changed or removed it since
         if service is None or spec is None or not has_mark(release, service):
             return self._before_its_turn(member, spec)
         if release.watch is not None and any(change.service == member.name for change in release.watch.changes):
             spec = service.spec
         if not is_past_watch(release):
-            return ServiceJudge(self._view, release, member, service, spec, self._now).verdict(self._routes)
+            return ServiceJudge(self._view, release, member, service, spec, self._now).standing(self._routes)
         if is_switching(service) and service.trial and service.trial.step_started_at:
-            return Verdict(Progress.RETIRING)
+            return Standing(Progress.RETIRING)
         return self._while_tasks_stop(service.id)
 
-    def _in_revert(self, member: ReleasedService, service: Service | None) -> Verdict:
+    def _in_revert(self, member: ReleasedService, service: Service | None) -> Standing:
         release = self._release
         earlier = unpacked(release.specs).earlier.get(member.name)
         if member.spared:
             return self._in_release(member, service)
         if service is not None and earlier is not None and has_mark(release, service, is_revert=True):
-            verdict = ServiceJudge(self._view, release, member, service, earlier, self._now).verdict(self._routes)
-            return replace(verdict, progress=_OF_REVERT.get(verdict.progress, Progress.REVERTING))
+            standing = ServiceJudge(self._view, release, member, service, earlier, self._now).standing(self._routes)
+            return replace(standing, progress=_OF_REVERT.get(standing.progress, Progress.REVERTING))
         if release.state == State.REVERTING and needs_revert(release, member, service):
             if service is not None and earlier is None:
-                return Verdict(Progress.WAITING, self._awaited_by_added(service))
-            return Verdict(Progress.WAITING, self._port_holders(earlier))
-        return Verdict(Progress.REVERTED if earlier is None and service is None else Progress.UNTOUCHED)
+                return Standing(Progress.WAITING, self._awaited_by_added(service))
+            return Standing(Progress.WAITING, self._port_holders(earlier))
+        return Standing(Progress.REVERTED if earlier is None and service is None else Progress.UNTOUCHED)
 
     def _unready_rivals(self, service: Service) -> list[str]:
         """Return the services that cannot take the clients back yet from a renamed service that still serves."""
@@ -159,25 +159,25 @@ class Judge:
                 spec = target_of(self._release, member, service)
         return spec is not None and count_of(spec) > 0 and not service.is_stopped
 
-    def _before_its_turn(self, member: ReleasedService, spec: ServiceSpec | None) -> Verdict:
+    def _before_its_turn(self, member: ReleasedService, spec: ServiceSpec | None) -> Standing:
         """Judge a service that has not got its `spec` yet, which is None if the release removes it."""
         release = self._release
         if release.state == State.WAITING:
-            return Verdict(Progress.WAITING, [item.spec.name for item in busy_one_shots(self._view, release.stack)])
+            return Standing(Progress.WAITING, [item.spec.name for item in busy_one_shots(self._view, release.stack)])
         if release.state != State.RUNNING:
-            return Verdict(Progress.UNTOUCHED)
+            return Standing(Progress.UNTOUCHED)
         if volumes := pending_backups(release):
             active_until = last_backup_progress(self._view, release, self._now)
-            return Verdict(Progress.WAITING, [f"the backup of {name}" for name in volumes], active_until=active_until)
+            return Standing(Progress.WAITING, [f"the backup of {name}" for name in volumes], active_until=active_until)
         if spec is not None:
-            return Verdict(Progress.WAITING, self._awaited_by(member, spec))
+            return Standing(Progress.WAITING, self._awaited_by(member, spec))
         if not member.is_removed_last:
-            return Verdict(Progress.WAITING)
+            return Standing(Progress.WAITING)
         if not is_past_watch(release):
-            return Verdict(Progress.WAITING, [_THE_WATCH], watch_time=self._watch_time_of_removal(member))
+            return Standing(Progress.WAITING, [_THE_WATCH], watch_time=self._watch_time_of_removal(member))
         if self._services[member.name].is_passive:
-            return Verdict(Progress.WAITING)
-        return Verdict(Progress.WAITING, [f"the old tasks of {name}" for name in self._with_open_requests()])
+            return Standing(Progress.WAITING)
+        return Standing(Progress.WAITING, [f"the old tasks of {name}" for name in self._with_open_requests()])
 
     def _watch_time_of_removal(self, member: ReleasedService) -> int:
         """Return how long (ns) the stack must work without the service; 0 if it can have no clients."""
@@ -192,7 +192,7 @@ class Judge:
         for member in changed_services(self._release):
             service = self._services.get(member.name)
             if not member.is_removed_last:
-                is_retiring = self._verdicts[member.name].progress is Progress.RETIRING
+                is_retiring = self._standings[member.name].progress is Progress.RETIRING
             elif service is None:
                 is_retiring = self._of_removed(member).progress is Progress.RETIRING
             else:
@@ -205,9 +205,9 @@ class Judge:
         """Return the names of the services for which a service must wait before it gets `spec`."""
         in_the_way = [item.name for item in self._release.services if item.conflict]
         awaits = [] if self._waits_by_itself(spec) else member.awaits
-        names = [name for name in in_the_way if self._verdicts[name].progress is not Progress.DONE]
-        names += [name for name in awaits if self._verdicts[name].progress not in READY]
-        names += [name for name in (*member.awaits, *member.after) if self._verdicts[name].waits_for]
+        names = [name for name in in_the_way if self._standings[name].progress is not Progress.DONE]
+        names += [name for name in awaits if self._standings[name].progress not in READY]
+        names += [name for name in (*member.awaits, *member.after) if self._standings[name].waits_for]
         names += [name for name in (*member.awaits, *member.after) if self._has_room_of(member, name)]
         names += self._port_holders(spec)
         names += [_node_for(name) for name in self._unplaceable() if member.is_one_shot and name != member.name]
@@ -237,7 +237,7 @@ class Judge:
         """Return whether the plan lets `member` follow the service `name`, and that has not freed its room yet."""
         if member.plan is None or name not in member.plan.follows:
             return False
-        if self._verdicts[name].progress not in READY:
+        if self._standings[name].progress not in READY:
             return True
         service = self._services[name]
         tasks = [task for task in self._view.tasks_of_service(service.id) if may_still_run(self._view, task)]
@@ -249,7 +249,7 @@ class Judge:
 
     def _waits_by_itself(self, spec: ServiceSpec) -> bool:
         """Return whether the service has not started yet, so that its tasks wait for its dependencies anyway."""
-        if self._release.options.is_ordered and settings_of(spec).cron:
+        if self._release.options.is_safe and settings_of(spec).cron:
             return False  # it also awaits migrations that its `depends_on` does not name
         sidecar = settings_of(spec).sidecar
         main = self._services.get(sidecar.main if sidecar else spec.name)
@@ -266,26 +266,28 @@ class Judge:
         names = {member.name for member in changed_services(self._release) if not member.spared}
         return sorted({item.spec.name for item, _ in port_holders(self._view, spec)} & names)
 
-    def _of_removed(self, member: ReleasedService) -> Verdict:
+    def _of_removed(self, member: ReleasedService) -> Standing:
         record = next((item for item in self._release.removed if item.name == member.name), None)
         if record is None or self._release.watch is None:
-            return Verdict(Progress.DONE)
+            return Standing(Progress.DONE)
         return self._while_tasks_stop(record.id)
 
-    def _while_tasks_stop(self, service_id: str) -> Verdict:
+    def _while_tasks_stop(self, service_id: str) -> Standing:
         """Return RETIRING while a task of the service stops, or else DONE."""
         is_removed = self._view.service(service_id) is None
         for task in self._view.tasks_of_service(service_id):
             if (is_removed or not is_wanted(task)) and is_stopping(self._view, task, self._now):
-                return Verdict(Progress.RETIRING, active_until=self._now)
-        return Verdict(Progress.DONE)
+                return Standing(Progress.RETIRING, active_until=self._now)
+        return Standing(Progress.DONE)
 
 
 def _node_for(name: str) -> str:
     return f"a node for {name}"
 
 
-def stalled(release: Release, code: Cause, limit: int, verdicts: Mapping[str, Verdict], is_teams: bool) -> ReleaseCause:
+def stalled(
+    release: Release, code: Cause, limit: int, standings: Mapping[str, Standing], is_teams: bool
+) -> ReleaseCause:
     """Return the cause for a release that has reached a time limit, with the service that holds it up."""
     what = "has not ended within" if code is Cause.DEADLINE else "has made no progress for"
     message = f"the release {what} {format_duration(limit)}"
@@ -293,13 +295,13 @@ def stalled(release: Release, code: Cause, limit: int, verdicts: Mapping[str, Ve
     if is_teams:
         skipped += OF_HOSTS
     for member in release.services:
-        if member.plan and any(_node_for(member.name) in verdict.waits_for for verdict in verdicts.values()):
+        if member.plan and any(_node_for(member.name) in standing.waits_for for standing in standings.values()):
             return ReleaseCause(code, f"{message}, and has run no migration: {member.plan.unplaceable}", member.name)
-    for name, verdict in verdicts.items():  # dependencies come first
-        is_busy = verdict.progress in (Progress.UPDATING, Progress.REVERTING) and not verdict.waits_for
-        if verdict.status is None or not is_busy:
+    for name, standing in standings.items():  # dependencies come first
+        is_busy = standing.progress in (Progress.UPDATING, Progress.REVERTING) and not standing.waits_for
+        if standing.status is None or not is_busy:
             continue
-        for finding in (*verdict.status.findings, *verdict.routes):
+        for finding in (*standing.status.findings, *standing.routes):
             if finding.severity is not Severity.NOTE and finding.code not in skipped:
                 text = "; ".join(filter(None, (finding.message, finding.advice)))
                 return ReleaseCause(code, f"{message}: {text}", name, finding.task.id if finding.task else "")

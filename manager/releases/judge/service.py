@@ -36,7 +36,7 @@ from manager.releases.judge.allowed_waits import end_of_allowed_waits
 from manager.releases.judge.first_crashes import has_only_crashed
 from manager.releases.one_shots import is_busy
 from manager.releases.restarts import force_update_of
-from manager.releases.standing import Verdict
+from manager.releases.standing import Standing
 from manager.releases.switch.steps import can_switch, watch_end
 from manager.rules import members
 from manager.rules.clients import is_switched, is_switching, listens, pool_move_of, tasks_with_pools
@@ -84,33 +84,33 @@ class ServiceJudge:
         self._status = status_of(view, service, now)
         self._config = config_of(view, service)
         self._monitor = self._config.monitor or DEFAULT_MONITOR
-        if self._is_first and release.options.is_ordered:  # the long period of `safe` only serves a revert
+        if self._is_first and release.options.is_safe:  # the long period of `safe` only serves a revert
             self._monitor = min(self._monitor, DEFAULT_MONITOR)
         self._new_tasks = [slot.task for slot in self._status.slots if slot.is_done and self._is_new(slot.task)]
 
-    def verdict(self, routes: RouteCheck) -> Verdict:
-        verdict = self._while_updating()
+    def standing(self, routes: RouteCheck) -> Standing:
+        standing = self._while_updating()
         if self._needs_no_further_task() or self._only_lacks_nodes():
-            return replace(verdict, progress=Progress.DONE)
+            return replace(standing, progress=Progress.DONE)
         if cause := self._cause_of_failure():
-            return replace(verdict, progress=Progress.FAILED, cause=cause)
+            return replace(standing, progress=Progress.FAILED, cause=cause)
         if not self._tasks_are_ready():
-            return verdict
+            return standing
         # A revert cannot correct a route.
         findings = [] if self._is_revert else routes.of_service(self._service)
-        verdict = replace(verdict, routes=findings)
+        standing = replace(standing, routes=findings)
         # A missing certificate is no reason for a revert.
         findings = [item for item in findings if item.code is not Code.CERTIFICATE]
         for item in findings:
             if _is_error(item, Code.NOT_LISTENING) and not item.is_undecided:
-                return replace(verdict, progress=Progress.FAILED, cause=self._cause_in(Cause.WRONG_PORT, item))
+                return replace(standing, progress=Progress.FAILED, cause=self._cause_in(Cause.WRONG_PORT, item))
         if any(item.is_undecided or _is_error(item, Code.NO_SERVERS) for item in findings):
-            return verdict
+            return standing
         if not self._is_watched():
-            return replace(verdict, progress=Progress.DONE)
-        return replace(verdict, progress=Progress.WATCHING)
+            return replace(standing, progress=Progress.DONE)
+        return replace(standing, progress=Progress.WATCHING)
 
-    def _while_updating(self) -> Verdict:
+    def _while_updating(self) -> Standing:
         last_progress = max([self._sent_at, *map(self._ready_at, self._new_tasks)])
         is_migrating = self._member.is_one_shot and is_busy(self._view, self._service)
         is_in_step = self._status.phase is Phase.CANARY and self._service.trial and self._service.trial.step_started_at
@@ -119,7 +119,7 @@ class ServiceJudge:
         last_progress = max(last_progress, self._end_of_move(), self._last_arrival())
         waits_end = end_of_allowed_waits(self._view, self._release, self._service, last_progress)
         is_replaced = bool(self._new_tasks) and not self._member.is_one_shot
-        return Verdict(
+        return Standing(
             Progress.UPDATING,
             status=self._status,
             active_until=waits_end + max(self._config.delay, self._monitor),

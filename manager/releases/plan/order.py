@@ -14,7 +14,7 @@ from manager.transactions.services import port_holders
 
 
 def in_order(
-    view: View, changed: Sequence[ReleasedService], specs: Mapping[str, ServiceSpec], is_ordered: bool
+    view: View, changed: Sequence[ReleasedService], specs: Mapping[str, ServiceSpec], is_safe: bool
 ) -> list[ReleasedService]:
     """Return the services with their prerequisites, each after these. Removals come first or last.
 
@@ -44,11 +44,11 @@ def in_order(
             graph.add(graph.after, main, name)  # otherwise new main tasks would start without the sidecar
     for name, member in members.items():
         for other in dependencies.nearest(name, members):
-            must_be_ready = is_ordered or members[other].was_stopped
+            must_be_ready = is_safe or members[other].was_stopped
             graph.add(graph.awaits if must_be_ready else graph.after, name, other)
         for other in sorted(members.keys() & member.after):
             graph.add(graph.after, name, other)
-    cron_jobs = [name for name in members if is_ordered and settings_of(specs[name]).cron]
+    cron_jobs = [name for name in members if is_safe and settings_of(specs[name]).cron]
     for name, other in product(cron_jobs, sorted(one_shots)):
         graph.add(graph.awaits, name, other)  # otherwise a run could have the new code before its migration
     removals = [member for member in changed if member.action == Action.REMOVE]

@@ -71,14 +71,14 @@ def plan_release(view: View, request: ReleaseRequest, memory: MemoryUse) -> Rele
     plan = _Plan(view, request, goal, services, inherited)
     changed = plan.changed
     watch = None
-    if request.options.is_ordered and level_of(view) >= LEVEL_0_5:
+    if request.options.is_safe and level_of(view) >= LEVEL_0_5:
         watch = ReleaseWatch()
         changed = with_removal_times(view, changed, services, plan.wanted)
     release = Release(
         stack=request.stack,
         number=releases[0].number + 1 if releases else 1,
         options=_options_of(request, versions),
-        services=(*in_order(view, changed, plan.wanted, request.options.is_ordered), *plan.kept),
+        services=(*in_order(view, changed, plan.wanted, request.options.is_safe), *plan.kept),
         specs=packed(Specs(plan.wanted, plan.earlier)),
         has_specs=True,
         pins=_pins(plan.wanted.values()),

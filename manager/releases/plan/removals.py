@@ -11,7 +11,7 @@ from manager.routing.settings import router_of
 from manager.rules.data import data_mounts
 from manager.rules.handover import common_ports
 from manager.rules.tasks import example_task, is_live
-from manager.scheduler.fits import could_replace, verdicts
+from manager.scheduler.fits import could_replace, node_fits
 from manager.state.store import View
 
 
@@ -103,6 +103,6 @@ def _needs_room_of(view: View, leaving: Service, spec: ServiceSpec) -> bool:
     if spec.task.resources is None or spec.task.resources.reservations is None:
         return False
     task = example_task(Service(spec=spec))
-    if any(not verdict.objections for verdict in verdicts(view, task, ())):
+    if any(not fit.objections for fit in node_fits(view, task, ())):
         return False
     return any(could_replace(view, task, old) for old in view.tasks_of_service(leaving.id) if is_live(old))

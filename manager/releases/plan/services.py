@@ -79,5 +79,5 @@ def _in_order_of_turns(view: View, release: Release) -> Release:
     changed = changed_services(release)
     kept = [member for member in release.services if member not in changed]
     changed = [replace(item, after=(*item.after, *item.plan.follows)) if item.plan else item for item in changed]
-    ordered = in_order(view, changed, unpacked(release.specs).wanted, is_ordered=True)
-    return replace(release, services=(*ordered, *kept))
+    members = in_order(view, changed, unpacked(release.specs).wanted, is_safe=True)
+    return replace(release, services=(*members, *kept))

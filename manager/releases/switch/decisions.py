@@ -7,7 +7,7 @@ from core.model import Release, ReleasedService, Service
 from core.settings.releases import Method
 from manager.releases.outgoing import outgoing_tasks
 from manager.releases.plan.room import IN_BATCHES, reserves
-from manager.releases.standing import Verdict
+from manager.releases.standing import Standing
 from manager.releases.switch.steps import begin_switch, can_switch, reported_failure, switch_clients
 from manager.rules.clients import is_switching
 from manager.rules.nodes import may_return_soon
@@ -39,11 +39,11 @@ def follow_method(tx: Transaction, release: Release, method: str, before: Servic
         promote(tx, service, f"release {release.number} continues it without a switch", now)
 
 
-def switch_due(tx: Transaction, release: Release, verdicts: Mapping[str, Verdict], now: int) -> None:
+def switch_due(tx: Transaction, release: Release, standings: Mapping[str, Standing], now: int) -> None:
     """Give the clients to the new tasks of the switches that wait for nothing. This includes an earlier release's."""
     for name, service in services_of(tx, release.stack).items():
-        verdict = verdicts.get(name)
-        is_due = can_switch(tx, service) if verdict is None else verdict.can_switch and not verdict.waits_for
+        standing = standings.get(name)
+        is_due = can_switch(tx, service) if standing is None else standing.can_switch and not standing.waits_for
         if is_due:
             switch_clients(tx, service, now)
 

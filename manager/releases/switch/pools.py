@@ -12,7 +12,7 @@ from core.settings.releases import Progress
 from core.settings.service import settings_of
 from core.settings.stops import StopReason
 from manager.orchestrator.restart import is_stopping
-from manager.releases.standing import READY, Verdict
+from manager.releases.standing import READY, Standing
 from manager.releases.switch.steps import monitor_end
 from manager.rules.clients import is_switched, pool_move_of, tasks_with_pools
 from manager.rules.releases import changed_services, services_of
@@ -21,14 +21,14 @@ from manager.state.store import Transaction, View
 from manager.stops.gate import stop
 
 
-def move_pools(tx: Transaction, release: Release, verdicts: Mapping[str, Verdict], now: int) -> None:
+def move_pools(tx: Transaction, release: Release, standings: Mapping[str, Standing], now: int) -> None:
     """Take the next step once all services have the new version. Before that, old clients need the old tasks."""
     names = [item.name for item in changed_services(release) if not item.is_removed_last]
-    if any(verdicts[name].progress not in READY for name in names):
+    if any(standings[name].progress not in READY for name in names):
         return
     services = services_of(tx, release.stack)
     changed = [services[name] for name in names if name in services]
-    if not all(_is_past_monitor(tx, service, verdicts[service.spec.name], now) for service in changed):
+    if not all(_is_past_monitor(tx, service, standings[service.spec.name], now) for service in changed):
         return
     has_routes = any(settings_of(service.spec).routes for service in services.values())
     may_begin = has_routes and not any(map(pool_move_of, changed))
@@ -40,11 +40,11 @@ def move_pools(tx: Transaction, release: Release, verdicts: Mapping[str, Verdict
             _advance(tx, service, move, now)
 
 
-def _is_past_monitor(view: View, service: Service, verdict: Verdict, now: int) -> bool:
+def _is_past_monitor(view: View, service: Service, standing: Standing, now: int) -> bool:
     """Return whether the service's watch would be over without pools."""
     if is_switched(service):
         return now >= monitor_end(view, service)
-    return verdict.progress is Progress.DONE
+    return standing.progress is Progress.DONE
 
 
 def _advance(tx: Transaction, service: Service, move: PoolMove, now: int) -> None:

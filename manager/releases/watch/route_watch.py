@@ -8,7 +8,7 @@ from manager.releases.watch.evidence import evidence_of
 from manager.routing.requests.baseline import Baseline
 from manager.routing.requests.failures import count_failed, results_of
 from manager.routing.requests.request_log import RequestLog
-from manager.routing.requests.verdict import Judgement, judge
+from manager.routing.requests.verdict import Verdict, judge
 
 RECOVERY = 10 * SECOND
 """The time in which programs may still fail after an outage, until they have reconnected."""
@@ -64,15 +64,15 @@ class RouteWatch:
             return None
         excuses = self._excuses = Excuses(*map(max, self._excuses, excuses))
         excused_until = max(excuses)
-        judgement = self._judge_since(excused_until, now)
-        if excused_until > self._begins_at and not judgement.broken:
+        verdict = self._judge_since(excused_until, now)
+        if excused_until > self._begins_at and not verdict.broken:
             disturbed = self._judge_since(excuses.all_until, now)
             if _fails_everywhere(disturbed):
-                judgement = disturbed
+                verdict = disturbed
             elif self._judge_since(0, now).is_doubtful:
                 self._repeats_until = excused_until + self._duration
-        self._is_doubtful = judgement.is_doubtful
-        return judgement.broken if now >= self._decides_from else None
+        self._is_doubtful = verdict.is_doubtful
+        return verdict.broken if now >= self._decides_from else None
 
     def has_passed(self, planned_end: int, now: int) -> bool:
         """Return whether the watch is over. Call `observe` first."""
@@ -104,7 +104,7 @@ class RouteWatch:
         self._warm_up_until = 0
         return False
 
-    def _judge_since(self, time: int, now: int) -> Judgement:
+    def _judge_since(self, time: int, now: int) -> Verdict:
         return judge(self._since(time), self._baseline, now)
 
     def _since(self, time: int) -> list[SampledRequest]:
@@ -112,9 +112,9 @@ class RouteWatch:
         return [request for request in self._log.since(max(time, self._begins_at)) if not request.is_canary]
 
 
-def _fails_everywhere(judgement: Judgement) -> bool:
+def _fails_everywhere(verdict: Verdict) -> bool:
     """Return whether one of several replicas cannot explain the failures. It can make all of its clients hang."""
-    broken = judgement.broken
+    broken = verdict.broken
     if broken is None or broken.path or broken.outcome is RequestOutcome.NO_RESPONSE:
         return False
-    return broken.failed >= _EVERYWHERE * broken.requests and judgement.lasted >= RECOVERY
+    return broken.failed >= _EVERYWHERE * broken.requests and verdict.lasted >= RECOVERY

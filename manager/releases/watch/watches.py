@@ -11,7 +11,7 @@ from core.settings.releases import Cause, Progress, Revert, State
 from manager.releases.judge.exposure import Exposure, exposure_of, has_all_servers, judges_routes
 from manager.releases.judge.service import end_of_timeout, is_past_timeout
 from manager.releases.outgoing import outgoing_tasks
-from manager.releases.standing import Verdict
+from manager.releases.standing import Standing
 from manager.releases.watch.evidence import combined
 from manager.releases.watch.excuses import Silences
 from manager.releases.watch.route_watch import RouteWatch, fails_more, is_failing
@@ -86,7 +86,7 @@ class Watches:
         return tx.change(release, watch=watch)
 
     def judge(
-        self, tx: Transaction, release: Release, verdicts: Mapping[str, Verdict], now: int
+        self, tx: Transaction, release: Release, standings: Mapping[str, Standing], now: int
     ) -> ReleaseCause | None:
         """Judge the latest requests that unproved tasks may have served. Return a cause if the release has failed."""
         assert release.watch is not None
@@ -94,11 +94,11 @@ class Watches:
         if state is None or state.release_id != release.id:
             state = self._stacks[release.stack] = _StackWatch(release.id, range(now, now), has_baselines=False)
         if judges_routes(tx, release):
-            state.follow(exposure_of(tx, release, verdicts), now)
-            self._add_routes(tx, release, verdicts, state, now)
-        if not state.ends_at and has_all_servers(release, verdicts):
+            state.follow(exposure_of(tx, release, standings), now)
+            self._add_routes(tx, release, standings, state, now)
+        if not state.ends_at and has_all_servers(release, standings):
             state.live_at = now
-            state.ends_at = now + _duration(verdicts)
+            state.ends_at = now + _duration(standings)
         if release.options.accepts_errors or now < state.decides_from or not state.routes:
             return None
         excuses = self._silences.excuses(tx, services_of(tx, release.stack), now)
@@ -109,13 +109,13 @@ class Watches:
         return _cause(release, state, broken.outcome, now)
 
     def end_if_over(
-        self, tx: Transaction, release: Release, verdicts: Mapping[str, Verdict], now: int
+        self, tx: Transaction, release: Release, standings: Mapping[str, Standing], now: int
     ) -> ReleaseCause | None:
         """End the watch when it is over. Return a cause if a strict release has failed. Call `judge` first."""
         assert release.watch is not None
         state = self._stacks[release.stack]
         awaited = (member for member in changed_services(release) if not member.is_removed_last)
-        if any(verdicts[member.name].progress is not Progress.DONE for member in awaited):
+        if any(standings[member.name].progress is not Progress.DONE for member in awaited):
             return None
         state.done_at = state.done_at or now
         planned_end = max(state.ends_at, state.done_at)
@@ -132,20 +132,20 @@ class Watches:
         return None
 
     def _add_routes(
-        self, view: View, release: Release, verdicts: Mapping[str, Verdict], state: _StackWatch, now: int
+        self, view: View, release: Release, standings: Mapping[str, Standing], state: _StackWatch, now: int
     ) -> None:
         """Begin the watches of the routes that have just become exposed."""
         services = services_of(view, release.stack)
-        follows_outage = any(verdict.was_down for verdict in verdicts.values())
+        follows_outage = any(standing.was_down for standing in standings.values())
         for name in sorted(state.exposure.services):
             # After a stop-first update, a revert would only begin the warm-up again.
-            was_down = verdicts[name].was_down if name in verdicts else follows_outage
+            was_down = standings[name].was_down if name in standings else follows_outage
             warm_up_until = max(now + _LONGEST_WARM_UP, end_of_timeout(release)) if was_down else 0
             for key, log in self._traffic(services[name].id).logs.items():
-                baseline = None if key in state.routes else _baseline_of(log, release, verdicts, state, now)
+                baseline = None if key in state.routes else _baseline_of(log, release, standings, state, now)
                 if baseline is not None:
                     state.routes[key] = RouteWatch(
-                        log, baseline, _duration(verdicts), follows_outage, now, warm_up_until
+                        log, baseline, _duration(standings), follows_outage, now, warm_up_until
                     )
 
     def _with_evidence(self, view: View, release: Release, since: int, now: int) -> ReleaseWatch:
@@ -162,31 +162,31 @@ class Watches:
         return replace(release.watch, evidence=evidence)
 
 
-def withdraw_names(tx: Transaction, release: Release, verdicts: Mapping[str, Verdict]) -> None:
+def withdraw_names(tx: Transaction, release: Release, standings: Mapping[str, Standing]) -> None:
     """Once the new version serves, let only old tasks reach the services that the release will remove."""
     assert release.watch is not None
     services = services_of(tx, release.stack)
     leaving = [services[item.name].id for item in release.services if item.is_removed_last and item.name in services]
     if not leaving or release.watch.withdrawn or release.options.revert == Revert.NEVER:
         return
-    if has_all_servers(release, verdicts) and judges_routes(tx, release):
+    if has_all_servers(release, standings) and judges_routes(tx, release):
         watch = replace(release.watch, withdrawn=tuple(leaving), old_clients=outgoing_tasks(tx, release))
         tx.change(release, watch=watch)
 
 
-def running_watch_time(release: Release, verdicts: Mapping[str, Verdict]) -> int:
+def running_watch_time(release: Release, standings: Mapping[str, Standing]) -> int:
     """Return the planned length (ns) of the watch, while all services have their new version; else 0."""
     if release.state != State.RUNNING or release.watch is None or release.watch.is_over or is_first(release):
         return 0
-    return _duration(verdicts) if has_all_servers(release, verdicts) else 0
+    return _duration(standings) if has_all_servers(release, standings) else 0
 
 
-def _duration(verdicts: Mapping[str, Verdict]) -> int:
-    return max((verdict.watch_time for verdict in verdicts.values()), default=0)
+def _duration(standings: Mapping[str, Standing]) -> int:
+    return max((standing.watch_time for standing in standings.values()), default=0)
 
 
 def _baseline_of(
-    log: RequestLog, release: Release, verdicts: Mapping[str, Verdict], state: _StackWatch, now: int
+    log: RequestLog, release: Release, standings: Mapping[str, Standing], state: _StackWatch, now: int
 ) -> Baseline | None:
     """Return what proved tasks have answered; None while their errors could not be told from those of new tasks."""
     assert release.watch is not None
@@ -194,7 +194,7 @@ def _baseline_of(
     if not state.has_baselines:
         for request in from_sums(release.watch.requests_before, release.watch.errors_before, now=0, most=_MAX_RESTORED):
             baseline.add(request)
-    if is_failing(baseline) and not has_all_servers(release, verdicts):
+    if is_failing(baseline) and not has_all_servers(release, standings):
         return None
     earlier = log.baseline(now)
     # Failures that have begun in the release, as with its migration, are no excuse.

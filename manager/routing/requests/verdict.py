@@ -60,7 +60,7 @@ RULES = (
 _OUTCOMES = {rule.outcome for rule in RULES}
 
 
-class Judgement(NamedTuple):
+class Verdict(NamedTuple):
     broken: Regression | None = None
     """The requests since their failures began, if a rule is met."""
     lasted: int = 0
@@ -69,7 +69,7 @@ class Judgement(NamedTuple):
     """Whether a rule is met, or would be if the requests went on like this."""
 
 
-def judge(requests: Sequence[SampledRequest], baseline: Baseline, now: int) -> Judgement:
+def judge(requests: Sequence[SampledRequest], baseline: Baseline, now: int) -> Verdict:
     """Compare the requests, which are sorted by their starts, with the baseline."""
     results = {outcome: results_of(requests, outcome, now) for outcome in _OUTCOMES}
     usual = {outcome: _usual_shares(baseline, outcome, results[outcome]) for outcome in _OUTCOMES}
@@ -78,12 +78,12 @@ def judge(requests: Sequence[SampledRequest], baseline: Baseline, now: int) -> J
         if not results[rule.outcome]:
             continue
         for group in rule.groups(results[rule.outcome], baseline):
-            judgement = _apply(rule, group, usual[rule.outcome], baseline, now)
-            if judgement.broken:
-                return judgement
-            is_doubtful |= judgement.is_doubtful
+            verdict = _apply(rule, group, usual[rule.outcome], baseline, now)
+            if verdict.broken:
+                return verdict
+            is_doubtful |= verdict.is_doubtful
     failed = {item.request.id for outcome in _OUTCOMES for item in results[outcome] if item.has_failed}
-    return Judgement(is_doubtful=is_doubtful or _few_mostly_fail(requests, failed, baseline, now))
+    return Verdict(is_doubtful=is_doubtful or _few_mostly_fail(requests, failed, baseline, now))
 
 
 def _few_mostly_fail(requests: Sequence[SampledRequest], failed: set[int], baseline: Baseline, now: int) -> bool:
@@ -101,9 +101,9 @@ def _few_mostly_fail(requests: Sequence[SampledRequest], failed: set[int], basel
     return bool(times) and 2 * len(times) > successes and now < times[-1] + _SUSPICION_TIME
 
 
-def _apply(rule: Rule, group: Group, usual: Mapping[str, float], baseline: Baseline, now: int) -> Judgement:
+def _apply(rule: Rule, group: Group, usual: Mapping[str, float], baseline: Baseline, now: int) -> Verdict:
     if not count_failed(group.results):
-        return Judgement()
+        return Verdict()
 
     def excess(result: Result) -> float:
         expected = usual[result.request.path]
@@ -112,19 +112,19 @@ def _apply(rule: Rule, group: Group, usual: Mapping[str, float], baseline: Basel
     results = _since_onset(group.results, excess)
     times = [result.request.started_at for result in results if result.has_failed]
     if not times:
-        return Judgement()
+        return Verdict()
     middle = (times[0] + results[-1].request.started_at) // 2
     later = [result for result in results if result.request.started_at >= middle]
     if sum(map(excess, later)) <= 0 or count_failed(later) < _LATER_PART * min(len(times), rule.fewest):
-        return Judgement()
+        return Verdict()
     found = significance(len(times), len(results), fmean(usual[result.request.path] for result in results))
     lasted = times[-1] - times[0]
     if found >= _LEAST_SIGNIFICANCE and len(times) >= rule.fewest and lasted >= rule.seconds * SECOND:
         before = baseline.of(group.path)
         counts = (len(times), len(results), before.count(rule.outcome), len(before))
-        return Judgement(Regression("", group.path, rule.outcome, *counts), lasted, is_doubtful=True)
+        return Verdict(Regression("", group.path, rule.outcome, *counts), lasted, is_doubtful=True)
     is_suspicious = found >= _SUSPICIOUS or _is_first_failure(rule.outcome, group, baseline)
-    return Judgement(is_doubtful=is_suspicious and now < times[-1] + _SUSPICION_TIME)
+    return Verdict(is_doubtful=is_suspicious and now < times[-1] + _SUSPICION_TIME)
 
 
 def _is_first_failure(outcome: RequestOutcome, group: Group, baseline: Baseline) -> bool:

@@ -21,7 +21,7 @@ from core.model import (
 from core.settings.volumes import HOMES, BackupState, Policy
 from manager.rules.bindings import Binding, present, slots_using, tasks_using
 from manager.rules.nodes import has_feature, hostname_of, is_usable
-from manager.rules.tasks import in_order, is_live, was_evicted
+from manager.rules.tasks import in_order, is_live, was_rejected_by_manager
 from manager.state.store import View
 
 OTHER_COPY = "has another volume of this name"
@@ -43,7 +43,7 @@ def may_have_written(task: Task) -> bool:
         case TaskState.SHUTDOWN:
             return task.status.container is not None or bool(task.status.started_at)
         case TaskState.REJECTED:
-            return was_evicted(task)
+            return was_rejected_by_manager(task)
     return task.status.state >= TaskState.STARTING
 
 

@@ -63,8 +63,8 @@ def list_nodes(
 ) -> None:
     nodes = client.get("/nodes", {"filters": filters_of(filters)})
     swarm: api.SwarmInfo = client.get("/info")["Swarm"] if nodes and not quiet else {}
-    ordered = sorted(nodes, key=lambda found: natural_sort_key(_hostname(found)))
-    rows = [_row(found, swarm) for found in ordered]
+    by_name = sorted(nodes, key=lambda found: natural_sort_key(_hostname(found)))
+    rows = [_row(found, swarm) for found in by_name]
     if ".PyswarmVersion" in template:  # `--format json` has the same fields as in Docker
         versions = {found["ID"]: (found.get("Description") or {}).get("PyswarmVersion", "") for found in nodes}
         rows = [Row(row, PyswarmVersion=versions[row["ID"]]) for row in rows]

@@ -85,7 +85,7 @@ def _summary(found: api.Explanation) -> Iterator[str]:
     yield from labelled(findings)
 
 
-def _rows(nodes: Sequence[api.NodeVerdict], is_dry_run: bool) -> Iterator[tuple[str, str, str]]:
+def _rows(nodes: Sequence[api.NodeFit], is_dry_run: bool) -> Iterator[tuple[str, str, str]]:
     """Yield one or more rows for each node. Only the first row has the node's name and number of tasks."""
     for node in nodes:
         number = node.get("Planned" if is_dry_run else "Tasks", 0)

@@ -56,9 +56,9 @@ def rebalance(
     def wait(service: str) -> None:
         wait_until_done(client, service, lambda _: RebalanceProgress(service), Console(quiet))
 
-    ordered = services if len(services) == 1 else _largest_first(client, services)
-    check_change(client, {"Rebalanced": ordered, "StartFirst": start_first}, print_once)
-    errors = for_each(ordered, start)
+    queue = services if len(services) == 1 else _largest_first(client, services)
+    check_change(client, {"Rebalanced": queue, "StartFirst": start_first}, print_once)
+    errors = for_each(queue, start)
     if not detach:
         errors += for_each(started, wait)
     fail_if(errors)

@@ -291,7 +291,7 @@ class _Handover:
         """Wait until nothing runs of at least one of the stopped services, and return these."""
         ended: list[Step] = []
         title = self._direction.source if client is self._source else self._direction.target
-        read_containers = self._evicted_containers if client is self._own else self._swarm_containers
+        read_containers = self._rejected_containers if client is self._own else self._swarm_containers
 
         def report(cluster: ClusterState, _: float) -> Report:
             if active := [step.name for step in steps if handover.is_active(cluster, step.name)]:
@@ -327,7 +327,7 @@ class _Handover:
         with ThreadPoolExecutor(_NODES_AT_ONCE) as threads:
             return dict(zip(paths, threads.map(read, paths), strict=True))
 
-    def _evicted_containers(self, cluster: ClusterState, steps: Sequence[Step]) -> dict[str, list[api.SwarmContainer]]:
+    def _rejected_containers(self, cluster: ClusterState, steps: Sequence[Step]) -> dict[str, list[api.SwarmContainer]]:
         """Return the running containers of tasks that pyswarm's managers have rejected."""
         found: dict[str, list[api.SwarmContainer]] = {}
         for name, task in ((step.name, task) for step in steps for task in tasks_of(cluster, step.name)):

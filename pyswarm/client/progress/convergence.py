@@ -68,11 +68,11 @@ class Convergence:
         is_rollback = state.startswith("rollback") and not is_earlier_rollback
         lines += _lines(service, status, is_rollback)
 
-        verdict = self._verify(service, status, now)
-        lines += verdict.lines
-        if verdict.done and is_rollback:
+        verified = self._verify(service, status, now)
+        lines += verified.lines
+        if verified.done and is_rollback:
             lines.append(Line("rollback", "rollback completed"))
-        return Report(lines, done=verdict.done, error=verdict.error)
+        return Report(lines, done=verified.done, error=verified.error)
 
     def _verify(self, service: api.Service, status: api.ServiceStatus, now: float) -> Report:
         """Report whether the desired number of tasks has run for the monitoring period."""

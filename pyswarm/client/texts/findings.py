@@ -60,8 +60,8 @@ def by_nodes(risks: Iterable[api.Finding]) -> list[tuple[str, api.Finding]]:
     for risk in risks:
         if risk["Subject"]["Type"] in ("node", "zone"):
             groups.setdefault((risk["Message"], risk.get("Remedy", "")), []).append(risk)
-    ordered = sorted(groups.values(), key=lambda same: (not problems_in(same), len(same)))
-    return [(shortened(", ".join(map(_place_of, same)), _LONGEST_NAMES), same[0]) for same in ordered]
+    problems_first = sorted(groups.values(), key=lambda same: (not problems_in(same), len(same)))
+    return [(shortened(", ".join(map(_place_of, same)), _LONGEST_NAMES), same[0]) for same in problems_first]
 
 
 def _place_of(risk: api.Finding) -> str:

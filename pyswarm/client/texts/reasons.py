@@ -31,7 +31,7 @@ def reasons(findings: Sequence[api.Finding], explanation: api.Explanation | None
     return lines
 
 
-def reasons_of(node: api.NodeVerdict) -> Iterator[Reason]:
+def reasons_of(node: api.NodeFit) -> Iterator[Reason]:
     """Yield why the node cannot run a task."""
     for item in node["Objections"]:
         yield from map(Reason._make, zip_longest(item["Reasons"], item.get("Commands", ()), fillvalue=""))

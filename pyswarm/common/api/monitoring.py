@@ -29,7 +29,7 @@ Findings = TypedDict("Findings", {"Findings": list[Finding]})
 Objection = TypedDict("Objection", {"Filter": str, "Reasons": list[str], "Commands": NotRequired[list[str]]})
 
 
-class NodeVerdict(TypedDict):
+class NodeFit(TypedDict):
     ID: str
     Hostname: str
     Tasks: NotRequired[int]
@@ -48,7 +48,7 @@ class Explanation(TypedDict):
     NodeID: NotRequired[str]
     Waiting: int
     Message: str
-    Nodes: list[NodeVerdict]
+    Nodes: list[NodeFit]
     Volumes: NotRequired[list[str]]
     LastStop: NotRequired[TaskStop]
     Findings: NotRequired[list[Finding]]

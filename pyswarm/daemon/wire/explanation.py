@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 
-from core.model import Explanation, NodeVerdict, Service, ServiceMode
+from core.model import Explanation, NodeFit, Service, ServiceMode
 from manager.diagnosis import Finding
 from manager.diagnosis.status import ServiceStatus, Slot
 from manager.rules.images import last_fetch
@@ -23,7 +23,7 @@ def show_explanation(explanation: Explanation) -> api.Explanation:
         ),
         "Waiting": explanation.waiting,
         "Message": explanation.message,
-        "Nodes": [_show_verdict(verdict) for verdict in explanation.nodes],
+        "Nodes": [_show_fit(fit) for fit in explanation.nodes],
         **omit_zero(Volumes=list(explanation.volumes)),
     }
 
@@ -94,14 +94,14 @@ def _show_slots(service: Service, slots: Sequence[Slot]) -> list[api.Slot]:
     ]
 
 
-def _show_verdict(verdict: NodeVerdict) -> api.NodeVerdict:
+def _show_fit(fit: NodeFit) -> api.NodeFit:
     return {
-        "ID": verdict.node_id,
-        "Hostname": verdict.hostname,
-        **omit_zero(Tasks=verdict.tasks, Planned=verdict.planned),
+        "ID": fit.node_id,
+        "Hostname": fit.hostname,
+        **omit_zero(Tasks=fit.tasks, Planned=fit.planned),
         "Objections": [
             {"Filter": item.filter, "Reasons": list(item.reasons), **omit_zero(Commands=list(item.commands))}
-            for item in verdict.objections
+            for item in fit.objections
         ],
-        **omit_zero(Failures=verdict.failures),
+        **omit_zero(Failures=fit.failures),
     }

@@ -55,7 +55,7 @@ def read_rollback(fields: Fields, stack: str, by: str) -> ReleaseRequest:
 
 def _read_options(fields: Fields, by: str) -> ReleaseOptions:
     return ReleaseOptions(
-        is_ordered=fields.flag("Ordered"),
+        is_safe=fields.flag("Ordered"),
         revert=fields.text("Revert") or Revert.NEVER,
         keep_paused=fields.texts("KeepPaused"),
         may_stop_first=fields.texts("MayStopFirst"),

@@ -12,7 +12,7 @@ def placement_table(context: Context, explanation: api.Explanation) -> View:
     return table(context.page, _COLUMNS, explanation["Nodes"], lambda node: node["ID"], title="Nodes")
 
 
-def _verdict(node: api.NodeVerdict) -> View:
+def _fit(node: api.NodeFit) -> View:
     reasons = list(reasons_of(node))
     if failures := node.get("Failures"):
         reasons.append(Reason(failures))
@@ -21,12 +21,12 @@ def _verdict(node: api.NodeVerdict) -> View:
     return {"list": [with_command(*reason) for reason in reasons]}
 
 
-_COLUMNS: list[Column[api.NodeVerdict]] = [
+_COLUMNS: list[Column[api.NodeFit]] = [
     Column(
         "Node",
         lambda node: cell(node["Hostname"], to=link("node", node["ID"])),
         lambda node: natural_sort_key(node["Hostname"]),
     ),
     Column("Tasks", lambda node: str(node.get("Tasks", 0)), lambda node: node.get("Tasks", 0), is_number=True),
-    Column("Verdict", _verdict),
+    Column("Verdict", _fit),
 ]

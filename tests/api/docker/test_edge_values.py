@@ -14,6 +14,6 @@ from tests.support.spec_edges.outcomes import Judge, recorded
 @pytest.mark.usefixtures("session", "cluster")
 async def test_refusals_differ_from_swarm_exactly_as_the_manual_says(socket_path: Path) -> None:
     judge = Judge(Client(f"unix://{socket_path}"), runs_tasks=False)
-    verdicts = await asyncio.to_thread(judge.verdicts)
-    if lines := disagreements(recorded(), verdicts, judge.reasons):
+    outcomes = await asyncio.to_thread(judge.outcomes)
+    if lines := disagreements(recorded(), outcomes, judge.reasons):
         pytest.fail("\n".join(lines), pytrace=False)

@@ -142,8 +142,8 @@ async def test_lack_of_room_is_an_outage_unless_the_file_has_an_order(stack, clu
     (node,) = cluster.nodes.values()
     resources = {"reservations": {"cpus": str(node.description.resources.nano_cpus / 10**9)}}
     await stack("deploy", web(1, resources=resources))
-    ordered = await stack("plan", web(2, resources=resources, update_config={"order": "start-first"}))
-    assert outages(ordered) == ["! no node has room for a new task of shop_web"]
+    start_first = await stack("plan", web(2, resources=resources, update_config={"order": "start-first"}))
+    assert outages(start_first) == ["! no node has room for a new task of shop_web"]
     assert outages(await stack("deploy", web(2, resources=resources))) == [
         "! shop_web is down while it restarts: the nodes have no room for one more task. Add a node, or lower "
         "`deploy.resources.reservations`"

@@ -106,7 +106,7 @@ def fits(order: tuple[Operation[Action], ...]) -> bool:
 
 def test_checker_agrees_with_the_definition_on_random_histories() -> None:
     rng = Random(1)
-    verdicts = []
+    results = []
     for _ in range(600):
         operations: list[Operation[Action]] = []
         for value in range(1, rng.randint(3, 6)):
@@ -114,15 +114,15 @@ def test_checker_agrees_with_the_definition_on_random_histories() -> None:
             returned = NEVER if rng.random() < 0.2 else called + rng.randrange(6)
             action: Action = ("write", value) if rng.random() < 0.5 else ("read", rng.randrange(5))
             operations.append(Operation(action, called, returned))
-        verdict = is_linearizable(operations, 0, register)
-        assert verdict == is_linearizable_by_definition(operations), operations
-        verdicts.append(verdict)
-    assert min(verdicts.count(True), verdicts.count(False)) > 100
+        result = is_linearizable(operations, 0, register)
+        assert result == is_linearizable_by_definition(operations), operations
+        results.append(result)
+    assert min(results.count(True), results.count(False)) > 100
 
 
 def test_checker_for_lists_agrees_with_the_general_checker() -> None:
     rng = Random(2)
-    verdicts = []
+    results = []
     for _ in range(600):
         operations: list[Operation[int | tuple[int, ...]]] = [Operation((), 0, 1)]
         values = list(range(1, rng.randint(2, 5)))
@@ -138,7 +138,7 @@ def test_checker_for_lists_agrees_with_the_general_checker() -> None:
             Operation(("append" if isinstance(each.action, int) else "read", each.action), each.called, each.returned)
             for each in operations
         ]
-        verdict = lists_are_linearizable(operations)
-        assert verdict == is_linearizable(plain, (), appended), operations
-        verdicts.append(verdict)
-    assert min(verdicts.count(True), verdicts.count(False)) > 30
+        result = lists_are_linearizable(operations)
+        assert result == is_linearizable(plain, (), appended), operations
+        results.append(result)
+    assert min(results.count(True), results.count(False)) > 30

@@ -93,9 +93,9 @@ class ImageAgent(SimAgent):
         self.reconcile()
 
     def _receive(self, message: pb.Assignments) -> None:
-        ordered = {order.reference for order in self.orders.values()}
+        requested = {order.reference for order in self.orders.values()}
         for task in unpack_tasks(message.tasks):
-            is_known = task.status.state > TaskState.RUNNING or ordered.issuperset(images_of(task.spec))
+            is_known = task.status.state > TaskState.RUNNING or requested.issuperset(images_of(task.spec))
             assert is_known, f"{task.id} arrives without the order for its image"
         super()._receive(message)
 

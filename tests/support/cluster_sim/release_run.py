@@ -174,9 +174,7 @@ class ReleaseSimulation:
 
     def _submit(self, *specs: ServiceSpec, **fields: object) -> None:
         revert = self._rng.choice([Revert.DEFAULT, *Revert])
-        result = submit(
-            self._cluster, request_for(*specs, revert=revert, is_ordered=self._rng.random() < 0.7, **fields)
-        )
+        result = submit(self._cluster, request_for(*specs, revert=revert, is_safe=self._rng.random() < 0.7, **fields))
         self.outcomes[result.outcome] += 1
 
     # Rules

@@ -47,7 +47,7 @@ def migration(image: str, name: str = "migrate", retries: bool = False, is_job: 
 def request_for(*specs: ServiceSpec, **fields: Any) -> ReleaseRequest:
     """`fields` are those of the request or of its options. The defaults are those of the policy `safe`."""
     options = {key: fields.pop(key) for key in list(fields) if hasattr(ReleaseOptions, key)}
-    options = ReleaseOptions(**{"is_ordered": True, "revert": Revert.DEFAULT, "by": "ann", **options})
+    options = ReleaseOptions(**{"is_safe": True, "revert": Revert.DEFAULT, "by": "ann", **options})
     return ReleaseRequest("shop", options, tuple(map(WantedService, specs)), **fields)
 
 

@@ -1,5 +1,5 @@
 """Values at the edges of specs, and what a cluster does with them.
 
 `samples.py` has specs that together set the fields. `cases.py` changes one field at a time to each edge value
-of its type. `verdicts.py` sends the cases to a cluster, and `recording.yaml` has the verdicts of a real Docker Swarm.
+of its type. `outcomes.py` sends the cases to a cluster, and `recording.yaml` has the outcomes of a real Docker Swarm.
 """

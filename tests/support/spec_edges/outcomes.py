@@ -21,7 +21,7 @@ from tests.support.spec_edges.samples import USED, Json, UsedIds, reference, sam
 from tests.support.waiting import wait_for
 
 RECORDING = Path(__file__).with_name("recording.yaml")
-Verdicts = dict[str, dict[str, str]]
+Outcomes = dict[str, dict[str, str]]
 """By field and value."""
 
 NO_RESPONSE = "no response"
@@ -32,7 +32,7 @@ _PLACING_SECONDS = 15
 """The time for a task to get its addresses and its node."""
 
 
-class Verdict(StrEnum):
+class Outcome(StrEnum):
     REFUSED = "refused"
     FAILS = "fails"
     WAITS = "waits"
@@ -42,31 +42,31 @@ class Verdict(StrEnum):
     """No task was tried."""
 
 
-def recorded() -> Verdicts:
+def recorded() -> Outcomes:
     return yaml.safe_load(RECORDING.read_text())
 
 
 class Judge:
-    """Finds a cluster's verdicts. With `runs_tasks`, it also tries whether a task runs with each accepted object."""
+    """Finds a cluster's outcomes. With `runs_tasks`, it also tries whether a task runs with each accepted object."""
 
     def __init__(self, api: Client, runs_tasks: bool) -> None:
         self._api: Any = api
         self._runs_tasks = runs_tasks
         self._numbers = count()
-        self._found: dict[tuple[str, str], Verdict] = {}
+        self._found: dict[tuple[str, str], Outcome] = {}
         self.reasons: dict[tuple[str, str], str] = {}
         """By field and value: the cluster's message about a refusal or a failed task."""
 
-    def verdicts(self, threads: int = 1) -> Verdicts:
-        """Return the verdict on each case."""
+    def outcomes(self, threads: int = 1) -> Outcomes:
+        """Return the outcome on each case."""
         cases = [case for sample in samples(self._create_used()) for case in cases_of(sample)]
         self._judge_in_queues(cases, threads)
         # Swarm sometimes places a sound task late, so a wait counts only if it happens twice.
-        self._judge_in_queues([case for case in cases if self._found[case.field, case.value] is Verdict.WAITS], threads)
-        verdicts: Verdicts = {}
+        self._judge_in_queues([case for case in cases if self._found[case.field, case.value] is Outcome.WAITS], threads)
+        outcomes: Outcomes = {}
         for case in cases:
-            verdicts.setdefault(case.field, {})[case.value] = self._found[case.field, case.value].value
-        return verdicts
+            outcomes.setdefault(case.field, {})[case.value] = self._found[case.field, case.value].value
+        return outcomes
 
     def _create_used(self) -> UsedIds:
         stored = {"Name": USED, "Data": b64encode(b"data").decode()}
@@ -88,14 +88,14 @@ class Judge:
         for case in cases:
             self._found[case.field, case.value] = self._judge(case, f"case-{next(self._numbers)}")
 
-    def _judge(self, case: Case, name: str) -> Verdict:
+    def _judge(self, case: Case, name: str) -> Outcome:
         try:
             with self._created(case, name) as user:
-                verdict, reason = self._run({"Name": name, **user})
+                outcome, reason = self._run({"Name": name, **user})
         except _Refused as error:
-            verdict, reason = Verdict.REFUSED, str(error)
+            outcome, reason = Outcome.REFUSED, str(error)
         self.reasons[case.field, case.value] = reason
-        return verdict
+        return outcome
 
     @contextmanager
     def _created(self, case: Case, name: str) -> Iterator[Json]:
@@ -147,13 +147,13 @@ class Judge:
         except ConnectionLost:  # the Docker Engine closes the connection if its handler panics
             raise _Refused(NO_RESPONSE) from None
 
-    def _run(self, spec: Json) -> tuple[Verdict, str]:
+    def _run(self, spec: Json) -> tuple[Outcome, str]:
         with self._object("services", spec) as service_id:
             if not self._runs_tasks:
-                return Verdict.ACCEPTED, ""
+                return Outcome.ACCEPTED, ""
             return self._await_task(service_id, keeps_running="Healthcheck" in spec["TaskTemplate"]["ContainerSpec"])
 
-    def _await_task(self, service_id: str, keeps_running: bool) -> tuple[Verdict, str]:
+    def _await_task(self, service_id: str, keeps_running: bool) -> tuple[Outcome, str]:
         begin = time.monotonic()
         state, error = "new", "no task"
         while time.monotonic() - begin < (_PLACING_SECONDS if state in ("new", "pending") else _START_SECONDS):
@@ -161,10 +161,10 @@ class Judge:
             for task in self._api.get("/tasks", {"filters": {"service": {service_id: True}}}):
                 state, error = task["Status"]["State"], task["Status"].get("Err", "")
                 if state == "complete" or (state == "running" and keeps_running):
-                    return Verdict.RUNS, ""
+                    return Outcome.RUNS, ""
                 if state in ("failed", "rejected"):
-                    return Verdict.FAILS, error
-        return Verdict.WAITS, f"{state}: {error}"
+                    return Outcome.FAILS, error
+        return Outcome.WAITS, f"{state}: {error}"
 
 
 def _claim_of(case: Case) -> str:

@@ -1,4 +1,4 @@
-# The verdicts of Docker Swarm 20.10. tests/README.md says how to record them again.
+# The outcomes of Docker Swarm 20.10. tests/README.md says how to record them again.
 service Name: {unchanged: runs, empty: runs, upper case: runs, with a space: refused, with a final dot: refused, not ASCII: refused, long: refused, a.b: refused, a_b: runs, '1': runs, -a: refused}
 service Labels: {empty key: runs, odd key: runs, empty value: runs, huge value: runs}
 service Mode.Replicated.Replicas: {unchanged: runs, '0': waits, negative: refused}

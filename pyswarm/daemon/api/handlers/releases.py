@@ -14,7 +14,7 @@ from manager.diagnosis import Finding, in_order, of_task
 from manager.diagnosis.releases import sources_of_errors
 from manager.diagnosis.tasks import of_closed_port
 from manager.releases.judge.release import Judge
-from manager.releases.standing import Verdict
+from manager.releases.standing import Standing
 from manager.releases.watch.watches import running_watch_time
 from manager.rules.releases import (
     changed_services,
@@ -109,20 +109,20 @@ async def inspect(request: web.Request) -> web.Response:
     releases = releases_of(view, stack)
     if (release := next((item for item in releases if str(item.number) == number), None)) is None:
         raise NotFound(f"stack {stack} has no release {number}: see `pyswarm stack releases {stack}`")
-    verdicts: Mapping[str, Verdict] = {}
+    standings: Mapping[str, Standing] = {}
     if release is releases[0] and release.state != State.SUCCEEDED:
         whole = request.get(WHOLE_VIEW, view)
-        verdicts = Judge(whole, whole.get(Release, release.id) or release, routing, now).verdicts()
+        standings = Judge(whole, whole.get(Release, release.id) or release, routing, now).standings()
     elif release.state == State.SUCCEEDED:
-        verdicts = {member.name: Verdict(Progress.DONE) for member in changed_services(release)}
-    found = {name: _findings(view, release, name, verdict, now) for name, verdict in verdicts.items()}
+        standings = {member.name: Standing(Progress.DONE) for member in changed_services(release)}
+    found = {name: _findings(view, release, name, standing, now) for name, standing in standings.items()}
     for name, finding in sources_of_errors(view, release).items():
         found[name] = [*found.get(name, ()), finding]
     if WHOLE_VIEW in request:
         found = {name: own_findings(request[CALLER].rights, items) for name, items in found.items()}
-    parts = await asyncio.gather(*(_progress(request, verdicts[name], found[name]) for name in verdicts))
-    shown = _shown(view, release, dict(zip(verdicts, parts, strict=True)), flag(request, "specs"))
-    if watch_time := running_watch_time(release, verdicts):
+    parts = await asyncio.gather(*(_progress(request, standings[name], found[name]) for name in standings))
+    shown = _shown(view, release, dict(zip(standings, parts, strict=True)), flag(request, "specs"))
+    if watch_time := running_watch_time(release, standings):
         shown["WatchTime"] = watch_time
     return json_response(shown)
 
@@ -189,7 +189,7 @@ def _shown(
     return shown
 
 
-def _findings(view: View, release: Release, name: str, verdict: Verdict, now: int) -> list[Finding]:
+def _findings(view: View, release: Release, name: str, standing: Standing, now: int) -> list[Finding]:
     """Return the findings about a service that is not done. For the cause of a failure, return those of its task."""
     cause = next((item for item in (release.cause, release.revert_cause) if item and item.service == name), None)
     task = view.task(cause.task_id) if cause else None
@@ -199,18 +199,18 @@ def _findings(view: View, release: Release, name: str, verdict: Verdict, now: in
             return [of_closed_port(task, cause.message)]
         if found:
             return found
-    if verdict.status is None or verdict.progress in (Progress.DONE, Progress.REVERTED):
-        return list(verdict.routes)
-    return in_order([*verdict.status.findings, *verdict.routes])
+    if standing.status is None or standing.progress in (Progress.DONE, Progress.REVERTED):
+        return list(standing.routes)
+    return in_order([*standing.status.findings, *standing.routes])
 
 
-async def _progress(request: web.Request, verdict: Verdict, findings: Sequence[Finding]) -> api.ReleaseProgress:
+async def _progress(request: web.Request, standing: Standing, findings: Sequence[Finding]) -> api.ReleaseProgress:
     # Clients poll, so only problems are worth a call to a node.
     problems = [item for item in findings if item.is_problem]
     completed = await with_diagnostics(problems, control(request), node_of(request).streams()) if problems else []
     shown = show_findings([*completed, *(item for item in findings if not item.is_problem)])
     counts: api.ReleaseProgress = (
-        {"Running": verdict.status.done, "Desired": verdict.status.total} if verdict.status else {}
+        {"Running": standing.status.done, "Desired": standing.status.total} if standing.status else {}
     )
-    details: api.ReleaseProgress = omit_zero(WaitsFor=list(verdict.waits_for), Pools=verdict.pools or "", **shown)
-    return {"Progress": verdict.progress, **counts, **details, **omit_none(Switched=verdict.has_switched)}
+    details: api.ReleaseProgress = omit_zero(WaitsFor=list(standing.waits_for), Pools=standing.pools or "", **shown)
+    return {"Progress": standing.progress, **counts, **details, **omit_none(Switched=standing.has_switched)}

@@ -253,8 +253,8 @@ async def test_explanation_names_nodes_without_the_ingress_network(
     await put(world, "vm", **node)
     service = await create(world)
     await world.change(lambda tx: tx.update(replace(service, endpoint=Endpoint((PortConfig(published_port=80),)))))
-    (verdict,) = (await world.control.explain_service("web")).nodes
-    assert verdict.failures == expected
+    (fit,) = (await world.control.explain_service("web")).nodes
+    assert fit.failures == expected
 
 
 async def test_explanation_names_a_network_without_free_addresses(world: ControlWorld) -> None:

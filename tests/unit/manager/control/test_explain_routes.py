@@ -35,7 +35,7 @@ def found(world: RouteWorld, routing: RoutingStatus = NO_REPORTS, service: str =
     return RouteCheck(world.store, routing, world.clock.now()).of_service(world.store.service(service))
 
 
-def verdict(findings: list[Finding]) -> tuple[Severity, str, bool]:
+def conclusion(findings: list[Finding]) -> tuple[Severity, str, bool]:
     return findings[0].severity, findings[0].message, answers(findings)
 
 
@@ -57,7 +57,7 @@ async def set_state(world: RouteWorld, state: TaskState, *task_ids: str, err: st
 
 
 async def test_working_route_answers(world: RouteWorld) -> None:
-    assert verdict(found(world)) == (NOTE, "https://shop.test/ leads to port 8000 of 2 tasks", True)
+    assert conclusion(found(world)) == (NOTE, "https://shop.test/ leads to port 8000 of 2 tasks", True)
     assert found(world)[0] in await world.control.service_findings("web")
 
 
@@ -116,7 +116,7 @@ async def test_router_of_an_earlier_version_is_named_if_it_ignores_a_setting(wor
 
 async def test_route_without_tls_needs_no_certificate(world: RouteWorld) -> None:
     await world.add_certificate(SHOP.host, **UNISSUED)
-    assert verdict(found(world)) == (PROGRESS, "the certificate for shop.test has not been issued yet", False)
+    assert conclusion(found(world)) == (PROGRESS, "the certificate for shop.test has not been issued yet", False)
     await world.edit_web(labels=route_labels([replace(SHOP, tls="off")]))
     assert answers(found(world))
 
@@ -126,14 +126,14 @@ async def test_wait_for_a_certificate_ends_if_only_the_user_can_help(
     world: RouteWorld, is_blocked: bool, severity: Severity
 ) -> None:
     await world.add_certificate(SHOP.host, **UNISSUED, error="no A record", is_blocked=is_blocked)
-    assert verdict(found(world)) == (severity, "no certificate for shop.test: no A record", False)
+    assert conclusion(found(world)) == (severity, "no certificate for shop.test: no A record", False)
     assert found(world)[0].is_undecided != is_blocked
 
 
 async def test_route_answers_without_the_certificate_of_a_name_that_redirects(world: RouteWorld) -> None:
     await world.edit_web(labels=route_labels([replace(SHOP, redirects=("www.shop.test",))]))
     await world.add_certificate("www.shop.test", **UNISSUED, error="no A record", is_blocked=True)
-    assert verdict(found(world)) == (WARNING, "no certificate for www.shop.test: no A record", True)
+    assert conclusion(found(world)) == (WARNING, "no certificate for www.shop.test: no A record", True)
 
 
 @pytest.mark.parametrize(
@@ -149,12 +149,12 @@ async def test_route_answers_without_the_certificate_of_a_name_that_redirects(wo
 async def test_expiry_is_announced(world: RouteWorld, lifetime: int, age: float, expected: tuple) -> None:
     await world.add_certificate(SHOP.host, not_after=world.clock.now() + lifetime * DAY)
     world.clock.advance(int(age * DAY))
-    assert verdict(found(world)) == expected
+    assert conclusion(found(world)) == expected
 
 
 async def test_failing_renewal_is_a_warning_with_its_cause(world: RouteWorld) -> None:
     await world.add_certificate(SHOP.host, error="no A record", is_blocked=True)
-    assert verdict(found(world)) == (
+    assert conclusion(found(world)) == (
         WARNING,
         "the certificate for shop.test is valid for 90 days, but cannot be renewed",
         True,
@@ -165,11 +165,11 @@ async def test_failing_renewal_is_a_warning_with_its_cause(world: RouteWorld) ->
 async def test_missing_tasks_are_an_error_unless_they_are_starting_or_not_wanted(world: RouteWorld) -> None:
     message = "web has no healthy task, so its routes respond with the status 503"
     await set_state(world, TaskState.STARTING, "t1", "t2")
-    assert verdict(found(world)) == (PROGRESS, "web has no healthy task yet", False)
+    assert conclusion(found(world)) == (PROGRESS, "web has no healthy task yet", False)
     await set_state(world, TaskState.FAILED, "t1", "t2", err="task: non-zero exit (1)")
-    assert verdict(found(world)) == (ERROR, message, False)
+    assert conclusion(found(world)) == (ERROR, message, False)
     await world.edit_web(replicas=0)
-    assert verdict(found(world)) == (NOTE, message, False)
+    assert conclusion(found(world)) == (NOTE, message, False)
 
 
 async def test_missing_task_after_a_planned_stop_names_the_wait_of_each_route(world: RouteWorld) -> None:
@@ -200,7 +200,7 @@ async def test_routes_share_a_finding_about_their_service(world: RouteWorld) -> 
 async def test_tasks_that_refuse_connections_are_counted(world: RouteWorld, tasks: tuple, severity: Severity) -> None:
     message = f"https://shop.test/ leads to port 8000, but the routers cannot connect to it in {len(tasks)} of 2 tasks"
     findings = found(world, refusing(*tasks))
-    assert verdict(findings) == (severity, message, severity is WARNING)
+    assert conclusion(findings) == (severity, message, severity is WARNING)
     assert (findings[0].task.id, findings[0].is_undecided) == (tasks[0], True)
     world.clock.advance(30 * SECOND)
     assert not found(world, refusing(*tasks))[0].is_undecided
@@ -236,9 +236,9 @@ async def test_open_port_confirms_a_route_but_does_not_hide_failed_connections(w
 
 async def test_router_that_starts_is_awaited_and_one_that_fails_is_an_error(world: RouteWorld) -> None:
     await set_state(world, TaskState.STARTING, "r1")
-    assert verdict(found(world)) == (PROGRESS, "no router runs yet", False)
+    assert conclusion(found(world)) == (PROGRESS, "no router runs yet", False)
     await set_state(world, TaskState.REJECTED, "r1", err="image haproxy cannot be pulled")
-    severity, message, _ = verdict(found(world))
+    severity, message, _ = conclusion(found(world))
     assert (severity, message.startswith("no router runs: "), "cannot be pulled" in message) == (ERROR, True, True)
 
 
@@ -253,21 +253,21 @@ async def test_remedies_for_the_router_do_not_change_its_service(world: RouteWor
 async def test_missing_image_of_the_router_is_awaited_until_it_has_failed(world: RouteWorld) -> None:
     await world.change(lambda tx: [tx.delete(Task, "r1"), tx.delete(Service, "router")])
     await world.edit(Router, "router", spec=RouterSpec())
-    assert verdict(found(world)) == (PROGRESS, "no router runs yet: the leader is making the router's image", False)
+    assert conclusion(found(world)) == (PROGRESS, "no router runs yet: the leader is making the router's image", False)
     await world.edit(Router, "router", image_error="install haproxy")
-    assert verdict(found(world)) == (ERROR, "no router runs: install haproxy", False)
+    assert conclusion(found(world)) == (ERROR, "no router runs: install haproxy", False)
 
 
 async def test_taken_port_is_an_error_only_if_no_node_serves_it(world: RouteWorld) -> None:
     errors = (PortError(published_port=443, message="port 443 is in use"),)
     await world.edit(Node, "id-w2", port_errors=errors)
-    assert verdict(found(world)) == (
+    assert conclusion(found(world)) == (
         WARNING,
         "1 of 2 nodes cannot serve the router's ports: w2: port 443 is in use",
         True,
     )
     await world.edit(Node, "id-w1", port_errors=errors)
-    assert verdict(found(world))[::2] == (ERROR, False)
+    assert conclusion(found(world))[::2] == (ERROR, False)
 
 
 @pytest.mark.parametrize("subject", ["its configuration", "the routes of web", "the certificate for shop.test", ""])
@@ -276,22 +276,22 @@ async def test_errors_of_routers_concern_only_the_routes_that_they_name(world: R
     ids = {"its configuration": "", "the routes of web": "web", "the certificate for shop.test": certificate}
     await world.edit(Node, "id-w1", route_errors=(RouteError(ids.get(subject, "other"), "bad"),))
     expected = (ERROR, f"the router on w1 cannot apply {subject}: bad", False)
-    assert verdict(found(world)) == expected if subject else answers(found(world))
+    assert conclusion(found(world)) == expected if subject else answers(found(world))
 
 
 async def test_labels_that_an_earlier_version_has_stored_are_explained(world: RouteWorld) -> None:
     await world.add_service("copy", SHOP)
     message = "https://shop.test/ is not served, because a route of service web has its host name"
-    assert verdict(found(world, service="copy")) == (ERROR, message, False)
+    assert conclusion(found(world, service="copy")) == (ERROR, message, False)
     await world.edit_web(labels=route_labels([SHOP]) | {"pyswarm.route.2.host": "a b"})
-    severity, message, is_answering = verdict(found(world))
+    severity, message, is_answering = conclusion(found(world))
     assert (severity, is_answering) == (WARNING, True)
     assert message.startswith("a route is ignored: labels pyswarm.route.2.*: invalid host name")
 
 
 async def test_routes_have_no_effect_before_all_managers_are_updated(world: RouteWorld) -> None:
     await world.add(Cluster("cluster", level=4))
-    assert verdict(found(world)) == (
+    assert conclusion(found(world)) == (
         WARNING,
         "the routes of web have no effect, because a manager runs an earlier version",
         False,

@@ -54,7 +54,7 @@ def judge(cluster, code, *specs, **fields):
     return [hazard for hazard in hazards_of(cluster.store, proposal) if hazard.code == code]
 
 
-def verdict(hazards):
+def outcome(hazards):
     if not hazards:
         return "silent"
     return "refused" if hazards[0].refusal else "warned"
@@ -77,7 +77,7 @@ def verdict(hazards):
 )
 def test_new_writer_beside_a_service_that_has_left_the_files(cluster, old, new, expected):
     cluster.deploy(old)
-    assert verdict(judge(cluster, "second-writer", new, deployment=Deployment("shop"))) == expected
+    assert outcome(judge(cluster, "second-writer", new, deployment=Deployment("shop"))) == expected
 
 
 def test_folder_with_a_home_counts_like_a_volume(cluster):
@@ -85,7 +85,7 @@ def test_folder_with_a_home_counts_like_a_volume(cluster):
     home = HostPath("p", spec=HostPathSpec("/srv/data"), node_id="a", hostname="a", is_home=True)
     cluster.write(lambda tx: tx.create(home))
     renamed, shop = service("pg", FOLDER), Deployment("shop")
-    assert verdict(judge(cluster, "second-writer", renamed, deployment=shop)) == "refused"
+    assert outcome(judge(cluster, "second-writer", renamed, deployment=shop)) == "refused"
     (pruned,) = judge(cluster, "second-writer", renamed, deployment=shop, removed=["db"])
     assert "while db is still stopping" in pruned.message
     assert not judge(cluster, "second-writer", renamed, deployment=Deployment("shop", is_safe=True), removed=["db"])
@@ -130,7 +130,7 @@ def test_weaker_settings_have_warnings(cluster):
     assert not judge(cluster, "split", volume_placement="move")
 
 
-def test_node_label_that_evicts_a_database_has_a_warning(cluster):
+def test_node_label_that_excludes_a_database_has_a_warning(cluster):
     spec = service("db")
     cluster.deploy(replace(spec, task=replace(spec.task, placement=Placement(constraints=("node.labels.db!=no",)))))
     home = cluster.node(cluster.volume().node_id)
@@ -143,7 +143,7 @@ def test_drain_of_a_replica_with_its_node_s_own_volume(cluster, volume, expected
     cluster.deploy(service("web", volume, replicas=3))
     node = cluster.node("a")
     drained = replace(node, spec=replace(node.spec, availability=Availability.DRAIN))
-    assert verdict(judge(cluster, "split", updated_node=drained)) == expected
+    assert outcome(judge(cluster, "split", updated_node=drained)) == expected
 
 
 def test_rebalance_leaves_a_written_path_unless_it_is_shared(cluster):
@@ -177,7 +177,7 @@ def test_only_a_clearly_different_repository_is_refused(cluster, origin, expecte
     options = ReleaseOptions(origin=Origin("first", ("remote",), "./wiki/docker/"))
     cluster.write(lambda tx: tx.create(Release("r", stack="shop", number=1, state=State.SUCCEEDED, options=options)))
     deployment = Deployment("shop", origin=origin, is_named_by_folder=True)
-    assert verdict(judge(cluster, "other-project", deployment=deployment)) == expected
+    assert outcome(judge(cluster, "other-project", deployment=deployment)) == expected
 
 
 def test_top_folder_of_a_repository_is_named_with_its_first_commit(cluster):
@@ -208,7 +208,7 @@ def test_top_folder_of_a_repository_is_named_with_its_first_commit(cluster):
 def test_second_replica_is_refused_only_on_a_database_s_directory(cluster, source, target, env, expected):
     spec = service("db", replace(source, target=target), env=env)
     cluster.deploy(spec)
-    assert verdict(judge(cluster, "second-writer", replace(spec, replicas=2))) == expected
+    assert outcome(judge(cluster, "second-writer", replace(spec, replicas=2))) == expected
 
 
 @pytest.mark.parametrize(("source", "expected"), [(mount(), "warned"), (NFS, "refused")])
@@ -216,14 +216,14 @@ def test_one_replica_per_node_separates_only_local_databases(cluster, source, ex
     spec = service("db", replace(source, target="/data/db"))
     cluster.deploy(spec)
     apart = replace(spec, replicas=2, task=replace(spec.task, placement=Placement(max_replicas=1)))
-    assert verdict(judge(cluster, "second-writer", apart)) == expected
+    assert outcome(judge(cluster, "second-writer", apart)) == expected
 
 
 @pytest.mark.parametrize(("replicas", "expected"), [(2, "silent"), (3, "silent"), (4, "refused")])
 def test_database_that_has_several_replicas_may_keep_them(cluster, replicas, expected):
     spec = service("db", replace(mount(), target="/data/db"), replicas=3)
     cluster.deploy(spec)
-    assert verdict(judge(cluster, "second-writer", replace(spec, replicas=replicas))) == expected
+    assert outcome(judge(cluster, "second-writer", replace(spec, replicas=replicas))) == expected
 
 
 def test_volume_with_data_is_not_called_empty(cluster):
@@ -239,7 +239,7 @@ def test_volume_with_data_is_not_called_empty(cluster):
 )
 def test_service_that_is_renamed_with_its_volume_is_said_to_start_empty(cluster, new, expected):
     cluster.deploy(service("db", mount()))
-    assert verdict(judge(cluster, "hidden", service("pg", new), removed=["db"])) == expected
+    assert outcome(judge(cluster, "hidden", service("pg", new), removed=["db"])) == expected
 
 
 def test_scaling_a_crashing_service_to_0_warns_of_its_logs(cluster):
@@ -284,4 +284,4 @@ def test_canary_on_a_writable_folder_gets_a_warning_with_each_new_task_spec(clus
     assert not judge(cluster, "second-writer", with_canary(web, **{SHARED: "/data"}))
     cluster.deploy(web)
     assert not judge(cluster, "second-writer", web)
-    assert verdict(judge(cluster, "second-writer", with_canary(service("web", FOLDER, image="next")))) == "warned"
+    assert outcome(judge(cluster, "second-writer", with_canary(service("web", FOLDER, image="next")))) == "warned"

@@ -32,7 +32,7 @@ from manager.networks.conversion import advance
 from manager.networks.encryption_problems import with_encryption_problems
 from manager.rules.ingress_network import create_ingress_network
 from manager.rules.tasks import LOST_ENCRYPTION
-from manager.scheduler.fits import verdicts
+from manager.scheduler.fits import node_fits
 from manager.transactions import networks
 from manager.transactions.cluster import Rotations, update_cluster
 from pyswarm.daemon.metrics.cluster import LeaderCollector
@@ -111,7 +111,7 @@ def test_ports_and_routes_need_a_node_that_can_encrypt_the_ingress_network(clust
     service = cluster.create(wanted)
     assert nodes_of(cluster, service) == ({"able", "plain"} if use == "host port" else {"able"})
     if use != "host port":
-        refused = verdicts(cluster.store, cluster.live(service.id)[0], ())[1]
+        refused = node_fits(cluster.store, cluster.live(service.id)[0], ())[1]
         assert [item.reasons for item in refused.objections] == [(f"cannot encrypt networks: {PROBLEM}",)]
 
 

@@ -287,7 +287,7 @@ def test_canary_that_ends_rolls_back(state: TaskState) -> None:
 def test_canary_that_never_runs_rolls_back(constraints: tuple[str, ...], cause: str) -> None:
     new = web("new")
     shop = Shop(replace(new, task=replace(new.task, placement=Placement(constraints))))
-    shop.cluster.put_node(shop.cluster.node("node-0"))  # the new constraints must not evict old tasks
+    shop.cluster.put_node(shop.cluster.node("node-0"))  # the new constraints must not exclude old tasks
     shop.cluster.wait(599)
     assert shop.status.share == 0
     shop.cluster.wait(2)

@@ -132,7 +132,7 @@ def test_broken_version_that_listens_is_not_spared(report):
     assert spared(wiki.deploy(wiki.spec(2), GOOD, timeout=70 * SECOND)) == {}
 
 
-@pytest.mark.parametrize("options", [{"is_ordered": False}, {"revert": Revert.ALWAYS}])
+@pytest.mark.parametrize("options", [{"is_safe": False}, {"revert": Revert.ALWAYS}])
 def test_conversion_is_not_spared_under_swarm_or_in_a_forced_revert(options):
     assert spared(time_out(Wiki(), **options)) == {}
 

@@ -175,5 +175,5 @@ def test_cron_job_gets_new_code_only_after_the_migration(shop: Shop, is_new: boo
 
 def test_cron_job_awaits_no_migration_under_swarm(shop: Shop):
     shop.deploy(migration("m:1", is_job=True), cron_job("m:1"))
-    shop.send(migration("m:70", is_job=True), cron_job("m:2"), is_ordered=False)
+    shop.send(migration("m:70", is_job=True), cron_job("m:2"), is_safe=False)
     assert shop.images()["report"] == "m:2"

@@ -89,7 +89,7 @@ def test_new_login_resumes_no_paused_update(renew: Renew) -> None:
         return [task.id for task in shop.running(shop.named("web").id) if task.spec.container.image == "web:1"]
 
     shop.deploy(good)
-    shop.send(bad, is_ordered=False, revert=Revert.NEVER)
+    shop.send(bad, is_safe=False, revert=Revert.NEVER)
     shop.run(30)
     before = running_old_tasks()
     for number in range(4):

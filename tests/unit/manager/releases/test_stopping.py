@@ -126,7 +126,7 @@ def test_rollback_and_scaling_take_effect_at_the_start(replicas: int):
     assert (shop.started, phases(shop)["web"]) == ([("web", "web:1")] * replicas, Phase.RUNNING)
 
 
-@pytest.mark.parametrize("policy", [{}, {"is_ordered": False, "revert": Revert.NEVER}])
+@pytest.mark.parametrize("policy", [{}, {"is_safe": False, "revert": Revert.NEVER}])
 def test_deployment_starts_only_the_new_version_after_its_dependencies(policy: dict):
     shop = deployed()
     stop(shop)

@@ -23,7 +23,12 @@ from tests.support.servers.versions import RELEASES, unpack
 ROOTS = (store_pb2.StoreEntry, store_pb2.StoreSnapshotRecord)
 UNCHECKED = (raft_pb2.RaftEntry, raft_pb2.RaftCommand, raft_pb2.RaftSnapshotState)
 """Raft's own stored messages. Unlike stored objects, they are written without a check for newer values."""
-RENAMED = {"Service.canary": "Service.trial", "Task.is_canary": "Task.is_on_trial", "CanaryStatus.": "Trial."}
+RENAMED = {
+    "Service.canary": "Service.trial",
+    "Task.is_canary": "Task.is_on_trial",
+    "CanaryStatus.": "Trial.",
+    "ReleaseOptions.is_ordered": "ReleaseOptions.is_safe",
+}
 """Only the numbers of fields are stored, and these have kept theirs."""
 
 LIST_FIELDS = """

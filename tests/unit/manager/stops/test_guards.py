@@ -80,9 +80,9 @@ def test_pull_is_no_part_of_the_outage_and_the_task_keeps_its_node():
 
 def test_policy_swarm_stops_the_old_task_at_once():
     site = three_nodes()
-    site.deploy(worker("worker:1"), is_ordered=False)
+    site.deploy(worker("worker:1"), is_safe=False)
     old = site.only("worker")
-    site.send(worker("large:15"), is_ordered=False)
+    site.send(worker("large:15"), is_safe=False)
     assert old.id not in site.wanted("worker")
 
 

@@ -386,7 +386,7 @@ def test_explanation_names_the_volume_for_the_other_nodes(cluster):
     cluster.set_state(home, NodeState.DOWN)
     found = explain_service(Scratch(cluster.store.copy()(), (), cluster.now), cluster.service(db.id))
     assert found.message == "1 of 1 task of db cannot be replaced, because the node with the data is down"
-    reasons = {verdict.objections[0].reasons[0] for verdict in found.nodes if verdict.node_id != home}
+    reasons = {fit.objections[0].reasons[0] for fit in found.nodes if fit.node_id != home}
     assert reasons == {f"volume data is on {home}"}
 
 

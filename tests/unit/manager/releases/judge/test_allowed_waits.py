@@ -55,5 +55,5 @@ def test_old_task_may_use_its_grace_period():
 def test_period_extends_nothing_if_it_is_unused_or_under_swarm(spec, is_safe: bool):
     shop = Shop()
     shop.deploy(worker("worker:1", stop_grace_period=PERIOD))
-    shop.send(spec, is_ordered=is_safe)
+    shop.send(spec, is_safe=is_safe)
     assert state_after(shop, 620) != State.RUNNING

@@ -51,7 +51,7 @@ def failures_until_the_end(site, number: int, fails=is_bad) -> int:
 
 
 def waits_of(site, name: str) -> list[str]:
-    return list(Judge(site.store, release_of(site, 2), RoutingStatus(), site.now).verdicts()[name].waits_for)
+    return list(Judge(site.store, release_of(site, 2), RoutingStatus(), site.now).standings()[name].waits_for)
 
 
 def test_broken_version_is_reverted_before_careful_batches_have_replaced_all_replicas():

@@ -60,7 +60,7 @@ def test_database_that_runs_but_does_not_listen_yet_is_awaited():
     assert seconds_until_failure(CRASHES, app("db", "deaf:1")) >= 300
 
 
-@pytest.mark.parametrize("options", [{"timeout": 200 * SECOND}, {"is_ordered": False}], ids=["timeout", "swarm"])
+@pytest.mark.parametrize("options", [{"timeout": 200 * SECOND}, {"is_safe": False}], ids=["timeout", "swarm"])
 def test_timeout_and_the_policy_swarm_allow_more(options):
     site = Site()
     site.send(CRASHES, **options)

@@ -167,7 +167,7 @@ def test_task_that_may_not_run_elsewhere_fails_its_release_at_once(change) -> No
 def test_UPD_06_policy_swarm_counts_each_failure() -> None:
     site = FaultySite(FULL_DISK)
     site.deploy(server("web", "web:1"))
-    assert site.deploy(server("web", "web:2"), is_ordered=False, revert=Revert.NEVER).state == State.FAILED
+    assert site.deploy(server("web", "web:2"), is_safe=False, revert=Revert.NEVER).state == State.FAILED
 
 
 def test_UPD_06_update_without_a_release_counts_each_failure() -> None:

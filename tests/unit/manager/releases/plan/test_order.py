@@ -17,12 +17,12 @@ def port(number: int) -> EndpointSpec:
 
 
 @pytest.mark.parametrize("is_job", [False, True])
-@pytest.mark.parametrize("is_ordered", [False, True])
-def test_update_waits_for_the_migration(is_job: bool, is_ordered: bool) -> None:
+@pytest.mark.parametrize("is_safe", [False, True])
+def test_update_waits_for_the_migration(is_job: bool, is_safe: bool) -> None:
     shop = Shop()
     shop.deploy(migration("m:1", is_job=is_job), server("web", "web:1", after="migrate"))
     old = shop.serving("web")
-    shop.send(migration("m:45", is_job=is_job), server("web", "web:2", after="migrate"), is_ordered=is_ordered)
+    shop.send(migration("m:45", is_job=is_job), server("web", "web:2", after="migrate"), is_safe=is_safe)
     shop.run(44)
     assert (shop.images()["web"], shop.serving("web")) == ("web:1", old)
     assert shop.finish(2).state == State.SUCCEEDED
@@ -32,16 +32,16 @@ def test_update_waits_for_the_migration(is_job: bool, is_ordered: bool) -> None:
 def test_update_waits_for_a_migration_behind_an_unchanged_service() -> None:
     shop, api = Shop(), server("api", "api:1", after="migrate")
     shop.deploy(migration("m:1"), api, server("web", "web:1", needs="api"))
-    shop.send(migration("m:9"), api, server("web", "web:2", needs="api"), is_ordered=False)
+    shop.send(migration("m:9"), api, server("web", "web:2", needs="api"), is_safe=False)
     shop.run(8)
     assert shop.images()["web"] == "web:1"
 
 
-@pytest.mark.parametrize(("is_ordered", "image"), [(True, "web:1"), (False, "web:2")])
-def test_only_an_ordered_release_waits_for_other_dependencies(is_ordered: bool, image: str) -> None:
+@pytest.mark.parametrize(("is_safe", "image"), [(True, "web:1"), (False, "web:2")])
+def test_only_a_safe_release_waits_for_other_dependencies(is_safe: bool, image: str) -> None:
     shop = Shop()
     shop.deploy(server("db", "db:1"), server("web", "web:1", needs="db"))
-    shop.send(server("db", "slow:9"), server("web", "web:2", needs="db"), is_ordered=is_ordered)
+    shop.send(server("db", "slow:9"), server("web", "web:2", needs="db"), is_safe=is_safe)
     shop.run(8)
     assert shop.images()["web"] == image
     shop.run(4)

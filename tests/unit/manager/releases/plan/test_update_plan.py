@@ -57,7 +57,7 @@ def test_settings_choose_the_method(fields, method: Method, key: str, has_outage
 def test_scaling_has_no_method_and_the_policy_swarm_no_plan():
     site, release = second_release(lambda version: [web("web:1", version)])
     assert plans_of(release)["web"] == UpdatePlan()
-    assert plans_of(site.send(web("web:3"), is_ordered=False).release)["web"] is None
+    assert plans_of(site.send(web("web:3"), is_safe=False).release)["web"] is None
 
 
 def test_changed_sidecar_gives_its_main_service_a_plan():

@@ -48,7 +48,7 @@ class PooledSite(Site):
         return list(filter(is_live, self.store.tasks_of_service(self.named("api").id)))
 
     def pools(self) -> Pools | None:
-        return Judge(self.store, release_of(self, 2), RoutingStatus(), self.now).verdicts()["api"].pools
+        return Judge(self.store, release_of(self, 2), RoutingStatus(), self.now).standings()["api"].pools
 
     def seconds_until(self, condition: Callable[[], bool], errors: int = 0) -> int:
         """Send requests until the condition holds. Return the simulated time."""

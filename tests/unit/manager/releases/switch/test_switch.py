@@ -276,7 +276,7 @@ def test_service_that_does_not_listen_stays_stop_first():
         (web("web:2", labels={updates.SWITCH: "false"}), {}),
         (web("web:2"), {"revert": Revert.NEVER}),
         (web("web:2"), {"keep_paused": ("web",)}),
-        (web("web:2"), {"is_ordered": False}),
+        (web("web:2"), {"is_safe": False}),
         (web("web:2", updates.MAX_SWITCHED + 1), {}),
     ],
 )

@@ -102,7 +102,7 @@ def test_finding_outlasts_a_new_leader_a_restart_and_a_reverted_release():
     site = released(WITHOUT_SCRIPTS)
     site.change_leader()
     keep_visiting(site, WITHOUT_SCRIPTS, 15)
-    options = ReleaseOptions(is_ordered=True, revert=Revert.DEFAULT, is_restart=True)
+    options = ReleaseOptions(is_safe=True, revert=Revert.DEFAULT, is_restart=True)
     submit(site, ReleaseRequest("shop", options))
     assert site.finish(3).state == State.SUCCEEDED
     assert site.deploy(web("fails:1")).state == State.REVERTED

@@ -1,4 +1,4 @@
-"""Scores whole releases on generated traffic, beside those of version 0.6.0. It prints JSON.
+"""Scores whole releases on generated traffic. It prints JSON.
 
 Run it with `python -m benchmarks.verdicts`. The results depend only on the seeds. `tests/support/verdicts` has the
 sites and the kinds of releases. The figures, for each kind and for each rate:
@@ -11,48 +11,55 @@ sites and the kinds of releases. The figures, for each kind and for each rate:
 """
 
 import argparse
-import json
-import os
-import subprocess
-import sys
 from collections.abc import Sequence
 from itertools import product
-from pathlib import Path
 from statistics import median
-from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
 
-from benchmarks.report import publish
-from benchmarks.verdict_runs import Result, result_of
+from benchmarks.report import publish, report_progress
 from core import logs
-from tests.support.servers.versions import RELEASE_0_6, unpack
 from tests.support.verdicts.application_kinds import ALL_GOOD, KINDS
 from tests.support.verdicts.kinds import MOSTLY_BROKEN
+from tests.support.verdicts.run import WATCH, Run
 from tests.support.verdicts.sites import RATES
+
+
+class Result(NamedTuple):
+    failures: int | None
+    """The failed visits until the revert; None without one."""
+    prolonged: bool
+    warned: bool
+    untested: bool
 
 
 class Score(NamedTuple):
     kind: str
     rate: float
-    released: Result
-    current: Result
+    result: Result
 
 
-def score(kind: str, rate: float, seed: int, released: "subprocess.Popen[str]") -> Score:
-    assert released.stdout is not None
-    print(json.dumps([kind, rate, seed]), file=released.stdin, flush=True)
-    current = result_of(kind, rate, seed, "this version")
-    return Score(kind, rate, Result(*json.loads(released.stdout.readline())), current)
+def result_of(kind: str, rate: float, seed: int) -> Result:
+    run = Run(kind, rate, seed)
+    is_reverted, second, evidence, is_prolonged = run.release()
+    if is_reverted and kind in ALL_GOOD:
+        report_progress(f"false revert: {kind}, rate {rate:.3g}, seed {seed}, second {second}")
+    return Result(
+        failures=run.failures_until(second) if is_reverted else None,
+        prolonged=not is_reverted and is_prolonged,
+        warned=not is_reverted and evidence.worse_paths > 0,
+        untested=not run.failures_until(WATCH),
+    )
 
 
 def figures_of(scores: Sequence[Score]) -> dict[str, Any]:
-    figures: dict[str, Any] = {"n": len(scores)}
-    for version in ("released", "current"):
-        failures = [found for item in scores if (found := getattr(item, version).failures) is not None]
-        figures[f"{version}_reverted"] = round(100 * len(failures) / len(scores), 2)
-        figures[f"{version}_failures"] = median(failures) if failures else 0
+    failures = [item.result.failures for item in scores if item.result.failures is not None]
+    figures: dict[str, Any] = {
+        "n": len(scores),
+        "current_reverted": round(100 * len(failures) / len(scores), 2),
+        "current_failures": median(failures) if failures else 0,
+    }
     for name in ("prolonged", "warned", "untested"):
-        figures[name] = round(100 * sum(getattr(item.current, name) for item in scores) / len(scores), 2)
+        figures[name] = round(100 * sum(getattr(item.result, name) for item in scores) / len(scores), 2)
     return figures
 
 
@@ -73,13 +80,10 @@ def main() -> None:
     arguments = parser.parse_args()
     logs.configure(level="error")
     seeds = range(arguments.first_seed, arguments.first_seed + arguments.seeds)
-    with TemporaryDirectory() as folder:
-        variables = os.environ | {"PYTHONPATH": f"{unpack(RELEASE_0_6, Path(folder))}:{Path(__file__).parents[1]}"}
-        command = [sys.executable, "-P", "-m", "benchmarks.verdict_runs"]
-        with subprocess.Popen(command, env=variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as old:
-            cases = product(arguments.only or KINDS, RATES, seeds)
-            # The highest rate takes longest, and chance matters least there.
-            scores = [score(kind, rate, seed, old) for kind, rate, seed in cases if rate < max(RATES) or seed % 10 == 0]
+    cases = product(arguments.only or KINDS, RATES, seeds)
+    # The highest rate takes longest, and chance matters least there.
+    chosen = [(kind, rate, seed) for kind, rate, seed in cases if rate < max(RATES) or seed % 10 == 0]
+    scores = [Score(kind, rate, result_of(kind, rate, seed)) for kind, rate, seed in chosen]
     publish("verdicts", results_of(scores))
 
 

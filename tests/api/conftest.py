@@ -7,6 +7,7 @@ import pytest
 
 from core.clock import SECOND
 from pyswarm.daemon.node_api import InitRequest
+from tests.support.commands.breakage import Breakage
 from tests.support.commands.docker_cli import DockerCli
 from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.fakes.fake_engine import FakeEngine
@@ -73,3 +74,11 @@ async def without_releases(cluster: MemoryCluster) -> None:
 @pytest.fixture
 def pyswarm(session: aiohttp.ClientSession, socket_path: Path) -> PyswarmCli:
     return PyswarmCli(socket_path)
+
+
+@pytest.fixture
+async def world(node: FakeNode, cluster: MemoryCluster, pyswarm: PyswarmCli) -> Breakage:
+    """Return the means to break the service `shop_web`. They also supply the node's logs."""
+    made = Breakage(cluster, pyswarm)
+    node.streams = lambda: made
+    return made

@@ -11,6 +11,7 @@ from hypothesis import HealthCheck, Phase, example, given, settings
 from hypothesis import strategies as st
 
 from tests.compose.comparison import compare, record
+from tests.compose.samples import DEFINITIONS, ENV_FILES, VALUES, VARIABLES
 
 pytestmark = [pytest.mark.nightly, pytest.mark.timeout(0)]
 generated = settings(
@@ -18,143 +19,7 @@ generated = settings(
     suppress_health_check=list(HealthCheck),
     phases=[Phase.generate],  # Each example starts a process, so shrinking would take too long.
 )
-VARIABLES = {"SET": "value", "EMPTY": "", "N": "3", "T": "true"}
 
-VALUES = {
-    "annotations": ["[a=1, b]", "{a: 2, c: x}"],
-    "build": [
-        ".",
-        "./app",
-        "{target: t}",
-        "{context: c, args: [SET, NONE, A=1]}",
-        "{args: {A: 2, SET: x, N: }}",
-        "{dockerfile: D, labels: [a=1], extra_hosts: ['h:192.0.2.1'], tags: [t]}",
-        "{secrets: [one], ssh: [default]}",
-        "{additional_contexts: {a: ../x}, ulimits: {nofile: 5}, no_cache: 'true'}",
-    ],
-    "cap_add": ["[A, B]", "[B, C]", "[]"],
-    "command": ["a b", "[c, d]", "''", "[]", "", "'a #b'"],
-    "configs": [
-        "[one]",
-        "[{source: one, target: /t}]",
-        "[{source: two, target: /t, mode: 0440}]",
-        "[{source: two, mode: '440'}]",
-    ],
-    "depends_on": [
-        "[db]",
-        "{db: {condition: service_healthy}}",
-        "{db: {condition: service_started, required: false}}",
-        "{db: {required: false}}",
-    ],
-    "deploy": [
-        "{replicas: $N}",
-        "{replicas: 0, labels: [a=1]}",
-        "{labels: {a: 2, b: }}",
-        "{placement: {constraints: [a==b]}}",
-        "{resources: {limits: {cpus: '0.5', memory: 1.5G}}}",
-        "{resources: {limits: {memory: }}, update_config: {delay: 1m30s}}",
-    ],
-    "devices": ["[/dev/a]", "['/dev/b:/dev/a:r']", "[{source: /dev/c, target: /dev/c, permissions: rw}]"],
-    "dns": ["192.0.2.1", "[192.0.2.2, 192.0.2.1]", "[192.0.2.1, 192.0.2.3]", "$EMPTY", "''"],
-    "entrypoint": ["e", "[]", "", "[f, g]"],
-    "env_file": [
-        "a.env",
-        "[b.env, a.env]",
-        "[a.env, b.env]",
-        "[{path: b.env, format: raw}]",
-        "[{path: none, required: false}]",
-    ],
-    "environment": [
-        "[A=own, SET, NONE]",
-        "{A: , B: 1.50, C: true}",
-        "{B: '', SET: other}",
-        "[B=, C=$$]",
-        "{D: '{{ .Title }}'}",
-    ],
-    "expose": ["[80]", "['80', 81-82/udp]"],
-    "extra_hosts": [
-        "['a:192.0.2.1']",
-        "['a=192.0.2.2,192.0.2.3', 'b=[::1]']",
-        "{a: 192.0.2.1, c: ['[::2]', 192.0.2.4]}",
-    ],
-    "group_add": ["[1, a]", "[b]"],
-    "healthcheck": [
-        "{test: a}",
-        "{test: [CMD, b], interval: 1.5s}",
-        "{disable: $T}",
-        "{disable: false, retries: '2'}",
-        "{retries: }",
-    ],
-    "label_file": ["a.env", "[b.env, a.env]"],
-    "labels": ["[A=own, b]", "{A: , b: 1}", "{c: yes}"],
-    "links": ["[db]", "['db:alias']"],
-    "logging": ["{driver: local}", "{driver: json-file, options: {a: 1}}", "{options: {a: , b: x}}"],
-    "mem_limit": ["64m", "1000000", "1GiB"],
-    "networks": [
-        "[one]",
-        "[one, two]",
-        "{one: }",
-        "{one: {aliases: [a]}}",
-        "{one: {aliases: [b, a], priority: 1}, default: }",
-    ],
-    "ports": [
-        "[80]",
-        "['80', '81:81/udp']",
-        "['8000-8001:90-91']",
-        "['127.0.0.1:82:82']",
-        "['127.0.0.2:82:82', '[::1]:83:83']",
-        "[{target: 84, published: '85', mode: host}]",
-        "['85:84']",
-        "['9000-9002:86']",
-        "['127.0.0.1::87', ':88', 89/TCP]",
-        "[{target: 70, published: ''}]",
-        "['81:81/udp', '81:81/udp']",
-    ],
-    "post_start": ["[{command: a b}]", "[{command: [c], environment: [A=1], user: u}]"],
-    "profiles": ["[chosen]", "[other]", "[]"],
-    "read_only": ["true", "false", "$T", "'no'"],
-    "secrets": ["[one]", "[one, two]", "[{source: one, target: key}]", "[{source: two, target: key, uid: '1'}]"],
-    "security_opt": ["[a]", "[b]"],
-    "stop_grace_period": ["0s", "1h2m"],
-    "sysctls": ["[a.b=1]", "{a.b: 2, c: x}"],
-    "tmpfs": ["/run", "[/run, '/tmp:size=1m']"],
-    "ulimits": ["{nofile: 5}", "{nofile: {soft: 1, hard: 2}, nproc: $N}", "{nofile: {soft: 3, hard: 4}}"],
-    "user": ["u", "''", "", "'0'"],
-    "volumes": [
-        "['one:/a']",
-        "['./x:/a/:ro', /anonymous]",
-        "['~/y:/b:z,rshared', 'two:/c:nocopy,Z']",
-        "['/abs:/c', '../up:/c']",
-        "[{type: bind, source: x, target: /b}]",
-        "[{type: bind, source: ., target: /d, bind: {propagation: rslave}}]",
-        "[{type: bind, source: /e, target: /d, bind: {create_host_path: false}}]",
-        "[{type: tmpfs, target: /t, tmpfs: {size: 1m}}]",
-    ],
-}
-DEFINITIONS = {
-    "networks": [
-        "",
-        "{}",
-        "{internal: true}",
-        "{labels: [a=1], name: n}",
-        "{labels: {a: 2, b: 1}, driver_opts: {a: 1}}",
-        "{external: true}",
-        "{external: {name: e}}",
-        "{ipam: {config: [{subnet: 10.1.0.0/24, gateway: 10.1.0.1}]}}",
-        "{ipam: {config: [{subnet: 10.1.0.0/24}]}}",
-        "{ipam: {config: [{subnet: 10.2.0.0/24}]}}",
-    ],
-    "volumes": [
-        "",
-        "{name: v}",
-        "{labels: [a=1]}",
-        "{external: $T}",
-        "{driver: local, driver_opts: {o: bind, device: ./d}}",
-    ],
-    "secrets": ["{file: a.env}", "{file: ./b.env, name: s}", "{external: true}", "{environment: SET}"],
-    "configs": ["{file: a.env}", "{content: 'a $SET $$'}", "{external: true, name: c}", "{environment: SET}"],
-}
-ENV_FILES = {"a.env": "A=a\nB='b'\nX=${A}x\n", "b.env": 'A="b" # c\nY=$B$X\nSET\n'}
 TAGS = st.sampled_from(["", "", "", "", "!reset ", "!override "])
 
 

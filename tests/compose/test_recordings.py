@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.compose.comparison import printed_by_compose
-from tests.compose.test_generated import DEFINITIONS, ENV_FILES, VALUES, VARIABLES
+from tests.compose.samples import DEFINITIONS, ENV_FILES, VALUES, VARIABLES
 from tests.support.data.compose_recordings import PATH, ROOT, recordings, write_project
 
 pytestmark = pytest.mark.nightly

@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import socket
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
@@ -19,12 +18,8 @@ from pyswarm.dashboard.views.buttons import fingerprint
 from tests.dashboard.dashboards import Dashboard, run_dashboard
 from tests.support.commands.pyswarm_cli import COMMAND, PyswarmCli
 from tests.support.fakes.fake_node import FakeNode
+from tests.support.ports import free_port
 from tests.support.servers.api_server import serve
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        return int(server.getsockname()[1])
 
 
 @asynccontextmanager

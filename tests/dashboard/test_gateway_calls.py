@@ -18,8 +18,8 @@ from pyswarm.dashboard.views.buttons import fingerprint
 from pyswarm.gateway.daemon import UserSocket
 from pyswarm.gateway.limits import Failures
 from tests.dashboard.gateways import EXEC_ID, Hosted, run_hosted
-from tests.dashboard.test_command import free_port
 from tests.support.commands.pyswarm_cli import COMMAND, PyswarmCli
+from tests.support.ports import free_port
 from tests.support.waiting import eventually
 
 CALLS = ("/plan", "/change", "/me", "/logout", "/invitation", "/exec")

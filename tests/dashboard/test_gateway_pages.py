@@ -18,9 +18,7 @@ from structlog.testing import capture_logs
 from core.model import User, UserSpec, Volume
 from core.settings.labels import STACK
 from tests.dashboard.gateways import PASSWORD, Hosted, run_hosted
-from tests.dashboard.test_pages import MARKUP, open_without_reload
-from tests.dashboard.test_volume_pages import check_accessibility
-from tests.dashboard.test_workload_pages import press
+from tests.dashboard.pages import MARKUP, check_accessibility, open_without_reload, press
 from tests.support.gateway import HOST
 from tests.support.memory.volume_agents import run_database
 from tests.support.memory.volume_cluster import mount

@@ -9,8 +9,7 @@ from core.clock import SECOND
 from proto.usage_pb2 import UsageHistory, UsagePoint
 from tests.dashboard.dashboards import Dashboard
 from tests.dashboard.layout import check_layout
-from tests.dashboard.test_pages import MARKUP, open_without_reload
-from tests.dashboard.test_volume_pages import browser, check_accessibility, dashboard, page
+from tests.dashboard.pages import MARKUP, browser, check_accessibility, dashboard, open_without_reload, page
 from tests.support.commands.pyswarm_cli import PyswarmCli
 
 __all__ = ["browser", "dashboard", "page"]

@@ -9,7 +9,7 @@ import pytest
 import pytest_asyncio
 from axe_playwright_python.async_playwright import Axe
 from axe_playwright_python.base import AXE_SCRIPT
-from playwright.async_api import Browser, BrowserContext, Page, Route, expect
+from playwright.async_api import Browser, BrowserContext, Route, expect
 
 from core.errors import Unavailable
 from core.model import (
@@ -36,11 +36,11 @@ from pyswarm.dashboard.follow import Follower
 from pyswarm.dashboard.usage import Usage
 from tests.dashboard.dashboards import Dashboard, run_dashboard
 from tests.dashboard.layout import PHONE, check_layout
+from tests.dashboard.pages import CHECKS_OF_COLORS, EVERY_CHECK, MARKUP, open_without_reload
 from tests.support.servers.browser import TIMEOUT, Visit, start_browser, visit
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(600)]
 expect.set_options(timeout=TIMEOUT)
-MARKUP = "<img src=x onerror=alert(1)>"
 LONG_IMAGE = f"registry.example.com/shop/departments/search-engine:2026-12-20@sha256:{'0' * 64}"
 PAGES = (
     "/",
@@ -58,9 +58,6 @@ PAGES = (
     "/service/none",
 )
 """Each page has another title than the one before."""
-EVERY_CHECK = {"resultTypes": ["violations"]}
-CHECKS_OF_COLORS = {**EVERY_CHECK, "runOnly": ["color-contrast", "link-in-text-block"]}
-"""Options of axe. Only the checks of colors depend on the theme."""
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -116,13 +113,6 @@ async def test_address_shows_home_and_works_once(browser: Browser, dashboard: Da
         await second.page.goto(address)
         await second.shows("An address works once")
         assert "4/4" not in await second.text()
-
-
-async def open_without_reload(page: Page, address: str) -> None:
-    """Open a page as a click on a link does, because a reload is slow. The new page must have another title."""
-    before = await page.title()
-    await page.evaluate("to => { history.pushState(null, '', to); dispatchEvent(new Event('popstate')); }", address)
-    await expect(page).not_to_have_title(before)
 
 
 async def test_pages_are_accessible_and_leak_no_key(tab: Visit, dashboard: Dashboard):

@@ -9,9 +9,7 @@ from playwright.async_api import Page, expect
 from core.docker.images import reference_of
 from core.model import Release
 from tests.dashboard.dashboards import Dashboard
-from tests.dashboard.test_pages import MARKUP, open_without_reload
-from tests.dashboard.test_volume_pages import browser, check_accessibility, dashboard, page
-from tests.dashboard.test_workload_pages import press
+from tests.dashboard.pages import MARKUP, browser, check_accessibility, dashboard, open_without_reload, page, press
 from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.memory.stored_images import image_spec, push_to
 

@@ -10,8 +10,7 @@ from core.model.routes import Route
 from core.settings.routes import route_labels
 from manager.routing.settings import change_router
 from tests.dashboard.dashboards import Dashboard
-from tests.dashboard.test_pages import MARKUP, open_without_reload
-from tests.dashboard.test_volume_pages import browser, check_accessibility, dashboard, page
+from tests.dashboard.pages import MARKUP, browser, check_accessibility, dashboard, open_without_reload, page
 
 __all__ = ["browser", "dashboard", "page"]
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(600)]

@@ -1,57 +1,27 @@
 """The pages about volumes in a browser, with a cluster in memory."""
 
 import json
-from collections.abc import AsyncIterator
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
-import pytest_asyncio
-from axe_playwright_python.async_playwright import Axe
-from axe_playwright_python.base import AXE_SCRIPT
-from playwright.async_api import Browser, Page, expect
+from playwright.async_api import Page, expect
 
 from core.model import CopyKind, NodeState, VolumeAction, VolumeCopy
-from tests.dashboard.dashboards import Dashboard, run_dashboard
-from tests.dashboard.layout import check_layout
-from tests.dashboard.test_pages import CHECKS_OF_COLORS, EVERY_CHECK, MARKUP, open_without_reload
+from tests.dashboard.dashboards import Dashboard
+from tests.dashboard.pages import (
+    MARKUP,
+    browser,
+    check_accessibility,
+    dashboard,
+    open_without_reload,
+    page,
+)
 from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.memory.volume_agents import MIB, VolumeAgents, run_database
 from tests.support.memory.volume_cluster import mount
-from tests.support.servers.browser import start_browser, visit
 
+__all__ = ["browser", "dashboard", "page"]
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(600)]
-
-
-@pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def browser() -> AsyncIterator[Browser]:
-    async with start_browser() as browser:
-        yield browser
-
-
-@pytest_asyncio.fixture(loop_scope="module")
-async def dashboard(tmp_path: Path) -> AsyncIterator[Dashboard]:
-    async with run_dashboard(tmp_path) as dashboard:
-        yield dashboard
-
-
-@pytest_asyncio.fixture(loop_scope="module")
-async def page(browser: Browser, dashboard: Dashboard) -> AsyncIterator[Page]:
-    """The page Home. The test fails if the browser has reported a problem."""
-    async with visit(browser, base_url=dashboard.base) as tab:
-        await tab.page.goto(dashboard.address())
-        await tab.shows("No service runs yet")
-        await tab.page.evaluate(AXE_SCRIPT)
-        yield tab.page
-        assert tab.problems == []
-
-
-async def check_accessibility(page: Page) -> None:
-    for theme, options in (("light", EVERY_CHECK), ("dark", CHECKS_OF_COLORS)):
-        await page.emulate_media(color_scheme=theme)
-        found = await Axe(axe_script="").run(page, options=options)
-        assert found.violations_count == 0, f"{theme}: {found.generate_report()}"
-    await check_layout(page)
 
 
 async def test_lost_home_and_failed_backup_need_attention_with_their_commands(page: Page, dashboard: Dashboard):

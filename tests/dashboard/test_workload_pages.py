@@ -10,8 +10,7 @@ from core.clock import SECOND
 from core.model import LogLine
 from core.model.autoscale import AutoscaleStatus, Load
 from tests.dashboard.dashboards import Dashboard
-from tests.dashboard.test_pages import MARKUP, open_without_reload
-from tests.dashboard.test_volume_pages import browser, check_accessibility, dashboard, page
+from tests.dashboard.pages import MARKUP, browser, check_accessibility, dashboard, open_without_reload, page, press
 from tests.support.memory.memory_workloads import (
     autoscale,
     create_autoscaled,
@@ -20,18 +19,10 @@ from tests.support.memory.memory_workloads import (
     end_run,
     named,
 )
-from tests.unit.manager.workloads.test_quorum import database
+from tests.support.memory.quorums import database
 
 __all__ = ["browser", "dashboard", "page"]
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(600)]
-
-
-async def press(page: Page, button: str, value: str = "") -> None:
-    await page.get_by_role("button", name=button).click()
-    if value:
-        await page.locator("dialog input").fill(value)
-    await page.locator("dialog button[type=submit]").click()
-    await page.get_by_role("dialog").wait_for(state="hidden")
 
 
 async def test_cron_job_runs_on_request_and_its_failure_needs_attention(page: Page, dashboard: Dashboard):

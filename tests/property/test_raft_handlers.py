@@ -18,10 +18,9 @@ from identity.credentials import Credentials
 from identity.model import MANAGER_NAME
 from proto import raft_pb2 as pb
 from tests.property.wire import messages
-from tests.support.raft.managers import Cluster, cluster
+from tests.support.raft.managers import HASTY, Cluster, cluster, commit
 from tests.support.refusals import FORGOTTEN
 from tests.support.waiting import TIMEOUT
-from tests.unit.raft.test_cluster import HASTY, commit
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:Do not use the `random` module")]
 """Members use `random` for election timeouts, which causes this warning of Hypothesis."""

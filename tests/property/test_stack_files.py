@@ -16,7 +16,7 @@ from pyswarm.client.compose.merge import merged
 from pyswarm.client.compose.output import compose_file
 from pyswarm.client.compose.readings import Readings
 from tests.api.stacks.forms import FORMS
-from tests.unit.client.compose.test_errors import convert
+from tests.support.compose_files import convert
 
 PLACE = Place("stack.yml", 1)
 VARIABLES = {"SET": "value", "EMPTY": ""}

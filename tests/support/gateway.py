@@ -1,6 +1,7 @@
 """The real gateway for a FakeNode with a MemoryCluster, on loopback and in the test's process."""
 
 import asyncio
+import json
 import socket
 import ssl
 import time
@@ -90,3 +91,10 @@ async def gateway_for(node: FakeNode, **settings) -> AsyncIterator[RunningGatewa
         server.configure(Settings(HOST, root.chain.decode(), *((leaf.key + leaf.chain).decode() for leaf in leaves)))
         await stack.enter_async_context(server.serving(listener))
         yield RunningGateway(cluster, link_of(cluster.store), root.chain.decode(), path, stack)
+
+
+def audit_lines(node, *keys: str) -> list[tuple]:
+    """Return the values of `keys` in each line, or else the user, action, object and result."""
+    found = [json.loads(line) for file in node.audit_folder.glob("*") for line in file.read_text().splitlines()]
+    keys = keys or ("User", "Action", "Object", "Result")
+    return [tuple(line[key] for key in keys) for line in sorted(found, key=lambda line: line["Time"])]

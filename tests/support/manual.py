@@ -10,6 +10,7 @@ import subprocess
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
+from textwrap import dedent
 
 from tests.support.waiting import wait_for
 
@@ -64,3 +65,11 @@ def read_steps(text: str) -> list[Step]:
             steps.append(Step(section, language, comment, re.sub(r"(?m)^(apt|uv) .*\n", "", block), output))
     assert 2 * sum(1 + bool(step.output) for step in steps) == text.count("```"), "a block is malformed"
     return steps
+
+
+def guide_example(text: str, guide: str = "ci") -> str:
+    """Return the page's only example that contains `text`."""
+    page = (DOCS / f"guides/{guide}.md").read_text()
+    examples = map(dedent, re.findall(r"(?:^    .*\n)(?:(?:^    .*)?\n)*", page, re.MULTILINE))
+    (found,) = (each for each in examples if text in each)
+    return found

@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Any, NamedTuple
 
@@ -25,30 +24,27 @@ from core.model import (
     TaskState,
 )
 from manager.diagnosis.containers import with_facts
-from manager.finding import Code, Finding, Severity
-from proto.streams_pb2 import ContainerFacts, HealthResult, ListeningSocket
+from manager.queries.finding import Code, Finding, Severity
+from proto.streams_pb2 import ContainerFacts, HealthResult
 from pyswarm.client.progress.stack import ServiceProgress, warnings_of
 from pyswarm.client.texts.findings import findings_of, lines_of
-from pyswarm.dashboard.views.pages import read_page, reads_for, view_of
-from pyswarm.dashboard.views.parts import Context
-from tests.api.commands.breakage import NAME, Breakage
-from tests.support.data import dashboard_data
+from tests.support.commands.breakage import (
+    CHECK,
+    EXIT,
+    NAME,
+    PUBLISHED,
+    REFUSED,
+    Break,
+    Breakage,
+    created,
+    dashboard,
+    get,
+    listening,
+    on_node,
+)
 from tests.support.memory.memory_cluster import DESCRIPTION
 
-Json = Any
-Break = Callable[[Breakage], Awaitable[None]]
-EXIT = "task: non-zero exit"
-CHECK = ["CMD-SHELL", "curl -f localhost"]
-REFUSED = HealthResult(exit_code=7, output="connection refused\n")
-PUBLISHED = ("--publish", "8080:80")
 NOWHERE = ("--constraint", "node.labels.zone==a")
-
-
-@pytest.fixture
-async def world(node, cluster, pyswarm) -> Breakage:
-    made = Breakage(cluster, pyswarm)
-    node.streams = lambda: made
-    return made
 
 
 def failing(error: str, *flags: str, facts: ContainerFacts | None = None, **how: Any) -> Break:
@@ -56,30 +52,6 @@ def failing(error: str, *flags: str, facts: ContainerFacts | None = None, **how:
         world.facts = facts or world.facts
         await world.create(*flags)
         await world.fail(error, **how)
-
-    return run
-
-
-def created(*flags: str, limit: TaskState | None = None, **facts: Any) -> Break:
-    """Create the service, and let a minute pass. `facts` are fields of ContainerFacts."""
-
-    async def run(world: Breakage) -> None:
-        world.limit, world.facts = limit, ContainerFacts(**{"is_running": True, "run_time": 60 * SECOND, **facts})
-        await world.create(*flags)
-        world.wait(60)
-
-    return run
-
-
-def listening(*sockets: tuple[str, int], flags: tuple[str, ...] = PUBLISHED, **facts: Any) -> Break:
-    found = [ListeningSocket(protocol=Protocol.TCP, address=address, port=port) for address, port in sockets]
-    return created(*flags, has_sockets=True, sockets=found, **facts)
-
-
-def on_node(*flags: str, **fields: Any) -> Break:
-    async def run(world: Breakage) -> None:
-        await world.create(*flags)
-        await world.change_node("vm", **fields)
 
     return run
 
@@ -211,12 +183,6 @@ BROKEN = {
 }
 
 
-async def get(session: aiohttp.ClientSession, path: str, **query: str) -> Json:
-    async with session.get(f"http://socket{path}", params=query) as response:
-        assert response.status == 200
-        return await response.json()
-
-
 async def wait_for(session: aiohttp.ClientSession) -> tuple[ServiceProgress, str]:
     """Follow the service as the commands that wait do, for 100 polls. Return the progress, and all that they show."""
     service = await get(session, f"/services/{NAME}")
@@ -228,24 +194,6 @@ async def wait_for(session: aiohttp.ClientSession) -> tuple[ServiceProgress, str
         lines += [progress.line(service, status, now), *warnings_of([progress])]
     last = progress.verification.causes if progress.error else progress.verification.remarks * progress.done
     return progress, "\n".join([*(line.text for line in lines), *(text for item in last for text in lines_of(item))])
-
-
-async def dashboard(session: aiohttp.ClientSession, world: Breakage, kind: str = "problems") -> str:
-    """Return the texts under "Needs attention" on the home page, or those of its parts of another kind."""
-    tasks = [{**task, "Image": "app"} for task in await get(session, "/tasks")]
-    cluster = dashboard_data.cluster(await get(session, "/services"), await get(session, "/nodes"), tasks)
-    page, now = read_page("/"), world.cluster.clock.now() / SECOND
-    for _ in range(2):  # the findings decide which explanations the page needs
-        cluster.responses = {path: await get(session, path) for path in reads_for(page, cluster)}
-    shown = view_of(Context(page, cluster, now))["parts"]
-    parts = [inner for part in shown for inner in part.get("parts", [part])]  # with those in folds
-    return texts([part.get("items", part) for part in parts if part["kind"] == kind])
-
-
-def texts(shown: Json) -> str:
-    if isinstance(shown, dict):
-        return f"`{shown['code']}`" if "code" in shown else texts(list(shown.values()))
-    return " ".join(map(texts, shown)) if isinstance(shown, list) else str(shown)
 
 
 @pytest.mark.parametrize(("cause", "expected"), BROKEN.values(), ids=BROKEN)

@@ -19,12 +19,9 @@ from pyswarm.client.progress.stack import ServiceProgress
 from pyswarm.dashboard.views.pages import read_page
 from pyswarm.dashboard.views.parts import Context
 from pyswarm.dashboard.views.problems import findings_path, problem_parts
-from tests.api.commands.breakage import NAME
-from tests.api.commands.test_broken_services import EXIT, PUBLISHED, dashboard, get, listening, on_node, world  # noqa: F401
+from tests.support.commands.breakage import EXIT, NAME, PUBLISHED, dashboard, get, listening, on_node
 from tests.support.data import dashboard_data
 from tests.support.memory.memory_cluster import DESCRIPTION
-
-# ruff: noqa: F811
 
 
 async def test_explain_lists_the_problems_of_nodes_and_services_with_their_commands(world):

@@ -7,10 +7,8 @@ import pytest
 
 from core.model import NodeState, NodeStatus, Notification
 from pyswarm.daemon.leader import delivery
-from tests.api.commands.test_broken_services import get, world  # noqa: F401
+from tests.support.commands.breakage import get
 from tests.support.servers.receivers import TOKEN, mail_server, web_hook
-
-# ruff: noqa: F811
 
 
 @pytest.mark.parametrize("server", [web_hook, mail_server])

@@ -8,8 +8,7 @@ import pytest
 
 from pyswarm.client.reads import Read, batch_of
 from tests.api.gateway.calls import call
-from tests.api.identity.test_audit import lines
-from tests.support.gateway import RunningGateway
+from tests.support.gateway import RunningGateway, audit_lines
 
 BATCH = "/pyswarm/batch"
 
@@ -60,11 +59,11 @@ async def test_reads_follow_the_rules_of_their_routes(gateway: RunningGateway, n
     user = await gateway.session(await gateway.add_user("ana", grant))
     reads = [*reads_about("shop"), *reads_about("blog")]
 
-    start = len(lines(node))
+    start = len(audit_lines(node))
     expected = [await alone(user, read) for read in reads]
-    refusals = lines(node)[start:]
+    refusals = audit_lines(node)[start:]
     assert await together(user, reads) == expected
-    assert sorted(lines(node)[start + len(refusals) :]) == sorted(refusals)
+    assert sorted(audit_lines(node)[start + len(refusals) :]) == sorted(refusals)
     assert bool(refusals) == (grant != "admin")
     assert ("blog_web" in expected[0][1]) == (grant == "admin")
 
@@ -78,10 +77,10 @@ async def test_refused_guard_leaves_out_the_other_reads(gateway: RunningGateway,
         ([spec("shop_web")], False),
     ):
         policy = Read("/pyswarm/stacks/shop/policy", {"intent": "deploy"}, {"Services": services})
-        start = len(lines(node))
+        start = len(audit_lines(node))
         (status, _), checked = await together(user, [policy, check], is_guarded=True)
         assert (status, checked is None) == (200, is_refused)
-        assert len(lines(node)) == start + 1
+        assert len(audit_lines(node)) == start + 1
 
 
 @pytest.mark.parametrize(

@@ -23,7 +23,7 @@ from yarl import URL
 from core.limits import MAX_REPLICAS
 from pyswarm.daemon.api.endpoints import NOUNS, ROUTER
 from pyswarm.daemon.node_api import InitRequest
-from tests.api.http.test_unknown_keys import CLUSTER, INIT, JOIN, NODE, SERVICE
+from tests.api.http.bodies import CLUSTER, INIT, JOIN, NODE, SERVICE
 from tests.support.fakes.fake_node import FakeNode
 from tests.support.servers.api_server import serve
 from tests.unit.daemon.wire.specs import ANY_JSON, ANY_TEXT, HOSTILE, damaged, every_damage

@@ -12,7 +12,7 @@ from core.model import Release
 from core.settings.labels import STACK
 from manager.state.store import Store
 from pyswarm.daemon.metrics.releases import release_metric
-from tests.api.http.test_volume_api import PASSWORD, Api
+from tests.api.http.volume_calls import PASSWORD, Api
 from tests.support.memory.memory_cluster import MemoryCluster
 from tests.unit.daemon.wire.specs import every_damage
 

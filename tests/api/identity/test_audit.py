@@ -23,7 +23,7 @@ from proto.streams_pb2_grpc import add_StreamsServicer_to_server
 from pyswarm.common.gateway import ADDRESS_HEADER
 from pyswarm.daemon.http import audit_files
 from tests.support.data.certificates import Issuer
-from tests.support.gateway import RunningGateway, gateway_for
+from tests.support.gateway import RunningGateway, audit_lines, gateway_for
 from tests.support.waiting import eventually
 from worker.streams import StreamServer
 
@@ -37,13 +37,6 @@ async def gateway(node, cluster) -> AsyncIterator[RunningGateway]:
     async with gateway_for(node) as gateway:
         await gateway.add_team("shop")
         yield gateway
-
-
-def lines(node, *keys: str) -> list[tuple]:
-    """Return the values of `keys` in each line, or else the user, action, object and result."""
-    found = [json.loads(line) for file in node.audit_folder.glob("*") for line in file.read_text().splitlines()]
-    keys = keys or ("User", "Action", "Object", "Result")
-    return [tuple(line[key] for key in keys) for line in sorted(found, key=lambda line: line["Time"])]
 
 
 async def send(session: aiohttp.ClientSession, call: str, body: object = None, **options) -> int:
@@ -60,7 +53,7 @@ async def test_trail_lasts_from_the_first_team_to_the_last(node, cluster, sessio
     assert await send(session, "POST /pyswarm/teams/create", {"Name": "shop", "Stacks": ["shop"]}) == 201
     assert await send(session, "DELETE /pyswarm/teams/shop") == 204
     assert await send(session, "DELETE /services/web") == 200
-    assert lines(node) == [(ME, "team create", "shop", "ok"), (ME, "team remove", "shop", "ok")]
+    assert audit_lines(node) == [(ME, "team create", "shop", "ok"), (ME, "team remove", "shop", "ok")]
     assert [path.stat().st_mode & 0o777 for path in (node.audit_folder, *node.audit_folder.iterdir())] == [0o700, 0o600]
 
 
@@ -77,7 +70,7 @@ async def test_changes_of_a_user_have_names_but_no_values(node, gateway) -> None
         assert await send(ana, "POST /secrets/create?token=s3cret", {"Name": "shop_key", "Data": "s3cret00"}) == 201
         assert await send(ana, f"DELETE /secrets/{store.secret_by_name('shop_key').id}") == 204
         assert await send(ana, "DELETE /secrets/shop_key") == 404
-    assert lines(node, "Action", "Object", "Status", "Fields") == [
+    assert audit_lines(node, "Action", "Object", "Status", "Fields") == [
         ("network create", "shop_net", 201, []),
         ("service create", "shop_web", 201, []),
         ("service update", "shop_web", 200, ["task.container.env", "replicas"]),
@@ -86,7 +79,7 @@ async def test_changes_of_a_user_have_names_but_no_values(node, gateway) -> None
         ("secret remove", "shop_key", 404, []),
     ]
     token_id = (await (await ana.get("/pyswarm/me")).json())["TokenID"]
-    assert set(lines(node, "User", "TokenID", "Address", "Stack")) == {("ana", token_id, "127.0.0.1", "shop")}
+    assert set(audit_lines(node, "User", "TokenID", "Address", "Stack")) == {("ana", token_id, "127.0.0.1", "shop")}
     assert [line["user"] for line in logs if line["event"] == "audit"] == ["ana"] * 6
     assert [line["user"] for line in logs if line["event"] == "a user changes a service"] == ["ana"] * 2
     written = repr(logs) + "".join(path.read_text() for path in node.audit_folder.iterdir())
@@ -100,7 +93,7 @@ async def test_refusals_are_recorded_also_of_reads_and_dry_runs(node, gateway) -
     assert await send(viewer, "GET /services") == 200
     for call in ("POST /services/create", "POST /pyswarm/stacks/shop/releases?dryRun=1", "GET /pyswarm/audit"):
         assert await send(viewer, call, WEB) == 403
-    assert lines(node) == [
+    assert audit_lines(node) == [
         ("vic", "service create", "shop_web", "refused"),
         ("vic", "stack dry-run", "shop", "refused"),
         ("vic", "audit read", "", "refused"),
@@ -112,14 +105,14 @@ async def test_refused_dry_run_is_recorded_as_the_change_that_it_prepares(node, 
     for intent in ("remove", "deploy", "rollback", "run", "unknown"):
         assert await send(ana, f"POST /pyswarm/stacks/blog/releases?dryRun=1&intent={intent}", {}) == 403
     actions = ("stack remove", "stack deploy", "stack rollback", "run", "stack dry-run")
-    assert lines(node) == [("ana", action, "blog", "refused") for action in actions]
+    assert audit_lines(node) == [("ana", action, "blog", "refused") for action in actions]
 
 
 async def test_intent_neither_records_an_allowed_dry_run_nor_renames_a_change(node, gateway, session) -> None:
     body = {"Services": [{"Spec": {**WEB, "Name": "blog_web", "Labels": {"com.docker.stack.namespace": "blog"}}}]}
     assert await send(session, "POST /pyswarm/stacks/blog/releases?dryRun=1&intent=remove", body) == 200
     assert await send(session, "POST /pyswarm/stacks/blog/releases?intent=remove", body) == 201
-    assert lines(node, "Action", "Result") == [("stack deploy", "ok")]
+    assert audit_lines(node, "Action", "Result") == [("stack deploy", "ok")]
 
 
 async def test_of_successful_reads_only_keys_and_backups_are_recorded(node, gateway, session) -> None:
@@ -133,11 +126,11 @@ async def test_of_successful_reads_only_keys_and_backups_are_recorded(node, gate
     assert await send(session, "POST /pyswarm/stacks/blog/releases?dryRun=1", {"Services": [{"Spec": in_stack}]}) == 200
     assert await send(session, "POST /pyswarm/blobs/missing", {"Digests": []}) == 200
     assert await send(session, "POST /pyswarm/images/prune", {"DryRun": True}) == 200
-    assert lines(node) == []
+    assert audit_lines(node) == []
     assert await send(session, "GET /swarm/unlockkey") == 200
     assert await send(session, "GET /pyswarm/backup", headers={"X-Pyswarm-Passphrase": "czNjcmV0" * 4}) == 200
     assert await send(session, "POST /services/create?dryRun=1", spec, headers={ADDRESS_HEADER: "192.0.2.1"}) == 201
-    assert lines(node, "User", "Address", "Action") == [
+    assert audit_lines(node, "User", "Address", "Action") == [
         (ME, "socket", action) for action in ("swarm unlockkey", "backup", "service create")
     ]
 
@@ -152,13 +145,13 @@ async def test_logins_are_recorded_but_not_each_connection(node, gateway) -> Non
         assert await send(client, "POST /pyswarm/login", headers={"Authorization": "Bearer wrong"}) == 401
         assert await send(client, "POST /pyswarm/login", headers={"Authorization": f"Bearer {login['Token']}"}) == 200
         assert await send(client, "DELETE /pyswarm/me") == 204
-    assert lines(node, "User", "TokenID", "Action", "Result") == [
+    assert audit_lines(node, "User", "TokenID", "Action", "Result") == [
         ("ana", login["TokenID"], "login invitation", "ok"),
         ("", "", "login invitation", "refused"),
         ("", "", "login", "refused"),
         ("ana", login["TokenID"], "logout", "ok"),
     ]
-    assert set(lines(node, "Address")) == {("192.0.2.7",)}
+    assert set(audit_lines(node, "Address")) == {("192.0.2.7",)}
 
 
 async def test_stream_is_recorded_once_when_it_begins(node, gateway, session, socket_path) -> None:
@@ -167,7 +160,7 @@ async def test_stream_is_recorded_once_when_it_begins(node, gateway, session, so
     reader, writer = await asyncio.open_unix_connection(socket_path)
     writer.write(b"POST /containers/web.1/attach HTTP/1.1\r\nHost: d\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n")
     assert b" 101 " in await reader.readuntil(b"\r\n\r\n")
-    assert lines(node) == [(ME, "attach", task.name, "ok")]
+    assert audit_lines(node) == [(ME, "attach", task.name, "ok")]
     writer.write_eof()
     await reader.read()
     writer.close()
@@ -175,7 +168,7 @@ async def test_stream_is_recorded_once_when_it_begins(node, gateway, session, so
     for call in (f"POST /exec/{'e' * 64}/resize?h=1&w=1", "HEAD /containers/web.1/archive?path=/s3cret"):
         await send(session, call)
     await send(session, "GET /containers/web.1/%61rchive?path=/s3cret")
-    assert lines(node, "Action", "Object") == [(action, task.name) for action in ("attach", "exec", "copy")]
+    assert audit_lines(node, "Action", "Object") == [(action, task.name) for action in ("attach", "exec", "copy")]
 
 
 async def test_change_is_recorded_with_its_result_if_the_client_has_gone(node, gateway, session, monkeypatch) -> None:
@@ -194,7 +187,7 @@ async def test_change_is_recorded_with_its_result_if_the_client_has_gone(node, g
     call.cancel()
     await asyncio.sleep(0.1)
     released.set()
-    assert await eventually("the line", lambda: lines(node)) == [(ME, "service remove", "web", "ok")]
+    assert await eventually("the line", lambda: audit_lines(node)) == [(ME, "service remove", "web", "ok")]
 
 
 async def test_text_of_a_user_stays_text(node, gateway, session, pyswarm) -> None:

@@ -1,14 +1,11 @@
 """Clusters with managers of released versions and of the current version, and the state and backups of releases."""
 
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from pyswarm.client.errors import ApiError
-from tests.support.ports import free_port
 from tests.support.servers.versions import (
     PROJECT,
     RELEASE_0_1,
@@ -19,6 +16,7 @@ from tests.support.servers.versions import (
     RELEASES,
     Daemon,
     Release,
+    daemons,
     unpack,
 )
 from tests.support.waiting import wait_for
@@ -32,23 +30,6 @@ OLDER_RELEASES = [pytest.param(release, marks=pytest.mark.nightly) for release i
 @pytest.fixture(scope="module")
 def released(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return unpack(RELEASE_0_1, tmp_path_factory.mktemp("released"))
-
-
-@contextmanager
-def daemons(folder: Path, **sources: Path) -> Iterator[list[Daemon]]:
-    """Run a daemon from each source folder."""
-    port = free_port(2)
-    made = [
-        Daemon(name, f"127.0.0.{number}:{port}", folder / name, source)
-        for number, (name, source) in enumerate(sources.items(), 2)
-    ]
-    try:
-        for daemon in made:
-            daemon.start()
-        yield made
-    finally:
-        for daemon in made:
-            daemon.stop()
 
 
 def create(manager: Daemon, name: str, **container: Any) -> None:

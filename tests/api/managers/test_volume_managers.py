@@ -7,8 +7,7 @@ import pytest
 
 from core.settings.volumes import PLACEMENT
 from pyswarm.client.errors import ApiError
-from tests.api.managers.test_mixed_versions import daemons
-from tests.support.servers.versions import PROJECT, RELEASE_0_2, Daemon, unpack
+from tests.support.servers.versions import PROJECT, RELEASE_0_2, Daemon, daemons, unpack
 from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.timeout(300)

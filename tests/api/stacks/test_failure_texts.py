@@ -3,11 +3,8 @@
 from dataclasses import replace
 
 from core.model import Task, TaskState
-from tests.api.stacks.test_release_commands import Shop, shop
-from tests.api.stacks.test_watch_flags import LONG_WATCH
+from tests.api.stacks.shop import LONG_WATCH, Shop
 from tests.support.waiting import eventually
-
-__all__ = ["shop"]
 
 
 async def crash(shop: Shop, image: str) -> None:

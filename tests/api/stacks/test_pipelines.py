@@ -18,20 +18,13 @@ from core.settings.service import settings_of
 from pyswarm.daemon.node_api import InitRequest
 from tests.support.fakes.fake_node import FakeNode
 from tests.support.gateway import gateway_for
+from tests.support.manual import guide_example
 from tests.support.servers.oidc import signing_issuer
 
 
-def example(text: str, guide: str = "ci") -> str:
-    """Return the page's only example that contains `text`."""
-    page = (Path(__file__).parents[3] / f"docs/guides/{guide}.md").read_text()
-    examples = map(dedent, re.findall(r"(?:^    .*\n)(?:(?:^    .*)?\n)*", page, re.MULTILINE))
-    (found,) = (each for each in examples if text in each)
-    return found
-
-
 def scripts() -> dict[str, str]:
-    gitlab, github = yaml.safe_load(example("script:")), yaml.safe_load(example("runs-on:"))
-    (jenkins,) = re.findall(r"sh '''\n(.*?)'''", example("pipeline {"), re.DOTALL)
+    gitlab, github = yaml.safe_load(guide_example("script:")), yaml.safe_load(guide_example("runs-on:"))
+    (jenkins,) = re.findall(r"sh '''\n(.*?)'''", guide_example("pipeline {"), re.DOTALL)
     return {
         "gitlab": "\n".join(gitlab["deploy"]["script"]),
         "undo": "\n".join(gitlab["undo"]["script"]),
@@ -57,7 +50,7 @@ async def run_job(script: str, folder: Path, environment: Mapping[str, str]) -> 
 
 @pytest.mark.parametrize("guide", ["ci", "teams"])
 def test_gitlab_deploys_only_main_in_order_and_blocks_no_merge(guide: str) -> None:
-    pipeline = yaml.safe_load(example("script:", guide))
+    pipeline = yaml.safe_load(guide_example("script:", guide))
     assert "environment" in pipeline["deploy"], "GitLab drops only outdated jobs that have one"
     for job in (job for job in pipeline.values() if "script" in job):
         (rule,) = job["rules"]
@@ -73,7 +66,7 @@ async def test_documented_pipelines_deploy_and_undo_new_versions(
     await node.init(InitRequest())
     assert node.cluster is not None
     store = node.cluster.store
-    stack = yaml.safe_load(example("image: registry"))
+    stack = yaml.safe_load(guide_example("image: registry"))
     for service in stack["services"].values():
         # By default, a deployment waits 5 s to verify that new tasks are stable.
         service.setdefault("deploy", {})["update_config"] = {"monitor": "10ms"}
@@ -93,8 +86,8 @@ async def test_documented_pipelines_deploy_and_undo_new_versions(
 
 
 async def test_pipeline_of_a_team_deploys_main_and_previews(node: FakeNode, cluster, pyswarm, tmp_path: Path) -> None:
-    pipeline = yaml.safe_load(example("script:", "teams"))
-    (tmp_path / "compose.yml").write_text(example("x-routes", "teams"))
+    pipeline = yaml.safe_load(guide_example("script:", "teams"))
+    (tmp_path / "compose.yml").write_text(guide_example("x-routes", "teams"))
     await cluster.write(lambda tx: tx.create(Router("router", spec=RouterSpec(tls=False, image="haproxy"))))
     async with gateway_for(node) as gateway, signing_issuer() as issuer:
         await gateway.add_team("shop", domains=("shop.example.com",))

@@ -3,71 +3,25 @@
 import asyncio
 import json
 import subprocess
-from base64 import b64encode
 from dataclasses import replace
 from pathlib import Path
-from random import Random
 
 import pytest
 
 from core.errors import Unavailable
-from core.model import LogLine, Mount, Release, Secret, Task, TaskState, Volume, VolumeAction
+from core.model import Mount, Release, Secret, TaskState, Volume, VolumeAction
 from pyswarm.cli.output.progress import Console
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.rollback import roll_back_stack
 from pyswarm.client.errors import ApiError
-from tests.support.commands.docker_cli import Result
+from tests.api.stacks.shop import Shop, large_services
 from tests.support.commands.pyswarm_cli import COMMAND, PyswarmCli
-from tests.support.memory.memory_cluster import START, MemoryCluster
+from tests.support.memory.memory_cluster import MemoryCluster
 from tests.support.memory.volume_agents import run_database
 from tests.support.waiting import eventually
 
-AFTER_MIGRATION = {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}
 NO_NODE = {"deploy": {"placement": {"constraints": ["node.labels.disk==ssd"]}}}
-
-
-class Shop:
-    def __init__(self, pyswarm: PyswarmCli, cluster: MemoryCluster, folder: Path) -> None:
-        self.pyswarm, self.cluster, self.file = pyswarm, cluster, folder / "compose.yaml"
-        self.command = ("stack", "deploy", "--resolve-image=never", "-c", str(self.file), "shop")
-
-    def write(self, version: int, migrates: bool = False, **web: object) -> None:
-        own = {"image": f"app:{version}", "environment": {"PASSWORD": f"hidden{version}"}}
-        services = {"db": {"image": "db"}, "web": own | web | (AFTER_MIGRATION if migrates else {})}
-        self.file.write_text(json.dumps({"services": services | ({"migrate": own} if migrates else {})}))
-
-    async def deploy(self, version: int, *flags: str, **web: object) -> Result:
-        self.write(version, **web)
-        return await self.pyswarm.run(*self.command, *flags)
-
-    def image(self, name: str = "web") -> str:
-        return self.cluster.store.service_by_name(f"shop_{name}").spec.task.container.image
-
-    async def migration(self) -> Task:
-        def find() -> Task | None:
-            running = (task for task in self.cluster.store.tasks() if task.status.state is TaskState.RUNNING)
-            return next((task for task in running if task.service_name == "shop_migrate"), None)
-
-        await eventually("a migration runs", find)
-        return find()
-
-    async def end_migration(self, error: str = "") -> None:
-        task = await self.migration()
-        self.cluster.lines.append(LogLine(task.service_id, task.node_id, task.id, START, True, b"column exists\n"))
-        status = replace(task.status, state=TaskState.FAILED if error else TaskState.COMPLETE, err=error)
-        await self.cluster.write(lambda tx: tx.update(replace(task, status=status)))
-
-
-@pytest.fixture
-async def shop(pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path) -> Shop:
-    """Return a stack whose first release has succeeded."""
-    spec = replace(cluster.cluster.spec, release_policy="safe", release_history=5)
-    await cluster.write(lambda tx: tx.update(replace(cluster.cluster, spec=spec)))
-    shop = Shop(pyswarm, cluster, tmp_path)
-    first = await shop.deploy(1)
-    assert (first.exit, first.stderr) == (0, "")
-    return shop
 
 
 async def test_deploy_names_only_what_changes_and_an_unchanged_stack_makes_no_release(shop: Shop):
@@ -324,13 +278,6 @@ async def test_run_warns_while_a_migration_has_a_version_that_was_undone_for_the
     await release(5, error="task: non-zero exit (1)")
     assert "shop_migrate still has its image and settings of the failed release 5" in await warning()
     assert "WARNING" not in await warning("shop_web")
-
-
-def large_services() -> dict[str, object]:
-    random = Random(0)
-    return {
-        f"s{n}": {"image": "app", "labels": {"data": b64encode(random.randbytes(50_000)).decode()}} for n in range(20)
-    }
 
 
 async def test_stack_that_is_too_large_for_a_release_is_deployed_directly_with_a_warning(shop: Shop):

@@ -7,6 +7,7 @@ import pytest
 
 from core.levels import LEVEL, LEVEL_0_6
 from core.model import Readiness, ReadyState, Release
+from tests.api.stacks.shop import outages
 from tests.support.commands.docker_cli import Result
 from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.memory.memory_cluster import MemoryCluster
@@ -21,21 +22,6 @@ services:
 volumes: {media: {}, data: {}}
 secrets: {word: {file: WORD}}
 """
-
-
-@pytest.fixture
-def stack(pyswarm: PyswarmCli, tmp_path):
-    async def run(command: str, text: str, name: str = "shop", policy: str = "safe", word: str = "one") -> Result:
-        (tmp_path / "word").write_text(word)
-        flags = ("--resolve-image=never", "--detach", "-c-")
-        await pyswarm("update", "--release-policy", policy)
-        return await pyswarm.run("stack", command, *flags, name, stdin=text.replace("WORD", str(tmp_path / "word")))
-
-    return run
-
-
-def outages(result: Result) -> list[str]:
-    return [line for line in result.stderr.splitlines() if line.startswith("! ")]
 
 
 async def test_outages_of_restarted_services_are_announced_with_advice(stack, cluster: MemoryCluster):

@@ -15,11 +15,9 @@ from pyswarm.client.deployment.deploy import deploy_stack, prepare_deployment
 from pyswarm.client.deployment.desired import desired_stack
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.releases import with_cluster_settings
-from tests.api.commands.breakage import Breakage
-from tests.api.commands.test_broken_services import CHECK, REFUSED, world
+from tests.support.commands.breakage import CHECK, REFUSED, Breakage
 from tests.support.waiting import eventually
 
-__all__ = ["world"]
 SHOP = """
 services:
   web: {image: "web:%s", ports: ["8080:80"], deploy: {replicas: 2}}

@@ -8,12 +8,11 @@ from core.levels import LEVEL_0_5
 from core.model import Release, TaskState, TaskStatus
 from manager.scheduler.memory import MemoryUse
 from pyswarm.client.texts.plans import BOTH_RUN, plan_lines
-from tests.api.stacks.test_side_effects import outages, stack
+from tests.api.stacks.shop import outages
 from tests.support.commands.docker_cli import Result
 from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.memory.memory_cluster import HOUR, MemoryCluster
 
-__all__ = ["stack"]
 pytestmark = pytest.mark.usefixtures("cluster")
 SHOP = """
 services:

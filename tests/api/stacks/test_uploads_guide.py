@@ -6,13 +6,10 @@ import pytest
 import yaml
 
 from core.model import LocalVolume
-from tests.api.stacks.test_side_effects import stack
 from tests.support.lab.images import EXAMPLES
 from tests.support.manual import DOCS, read_steps
 from tests.support.memory.memory_cluster import MemoryCluster
 from tests.support.memory.volume_agents import VolumeAgents
-
-__all__ = ["stack"]
 
 
 def file_of(section: str) -> str:

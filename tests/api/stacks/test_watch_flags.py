@@ -8,13 +8,8 @@ import pytest
 from core.levels import LEVEL_0_6
 from core.model import Release
 from core.model.requests import Evidence, Regression, RequestOutcome
-from tests.api.stacks.test_release_commands import Shop, large_services, shop
+from tests.api.stacks.shop import LONG_WATCH, Shop, large_services
 from tests.support.memory.memory_cluster import HOUR
-
-__all__ = ["shop"]
-
-LONG_WATCH = {"expose": [80], "deploy": {"update_config": {"monitor": "1h"}, "rollback_config": {"monitor": "1h"}}}
-"""This cluster does not advance its clock for a switch, so the watch lasts until `end_watch`."""
 
 
 def release(shop: Shop, number: int) -> Release:

@@ -16,7 +16,7 @@ from pyswarm.tools.dev import LabError
 from tests.support.data.own_certificates import Files, OwnAuthority
 from tests.support.lab.cluster import CONFIG, Cluster, new_hosts
 from tests.support.lab.routes import compose_backend, curl, wait_for_status
-from tests.support.servers.browser import start_browser, visit
+from tests.support.servers.browser import start_browser, trust, visit
 from tests.support.servers.pebble import Pebble, run_pebble
 from tests.support.waiting import wait_for
 
@@ -106,14 +106,6 @@ async def test_browser_accepts_the_names_once_it_trusts_the_roots(
         for url in (*INTERNAL_URLS, f"https://{OWN_HOST}/", f"https://{ACME_HOST}/"):
             response = await opened.page.goto(url.replace("https:", "http:"))
             assert (response.url, (await response.json())["service"]) == (url, "shop_web")
-
-
-def trust(home: Path, *roots: Path) -> None:
-    """Add roots to the store of the user's Chromium, as docs/reference/routes.md describes it."""
-    store = home / ".pki/nssdb"
-    store.mkdir(parents=True, exist_ok=True)
-    for root in roots:
-        subprocess.run(["certutil", "-d", f"sql:{store}", "-A", "-t", "C,,", "-n", root.stem, "-i", root], check=True)
 
 
 def test_wrong_key_changes_nothing_and_new_certificates_restart_nothing(cluster: Cluster, folder: Path) -> None:

@@ -17,9 +17,8 @@ from playwright.async_api import Browser, Page, expect
 from pyswarm.client.terminal_files import packed
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.dashboard.views.buttons import fingerprint
-from tests.e2e.routes.test_certificates import trust
 from tests.support.lab.cluster import Cluster
-from tests.support.servers.browser import TIMEOUT, Visit, start_browser, visit
+from tests.support.servers.browser import TIMEOUT, Visit, start_browser, trust, visit
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.programs("certutil"), pytest.mark.timeout(1200)]

@@ -6,9 +6,8 @@ import pytest
 
 from manager.transactions import services
 from manager.workloads.autoscaler import decision
-from tests.sim.manager.test_cluster_sim import seeds
 from tests.support.cluster_sim.autoscale_run import AutoscaleSimulation
-from tests.support.cluster_sim.run import run_seed
+from tests.support.cluster_sim.run import run_seed, seeds
 
 pytestmark = pytest.mark.slow
 SECONDS = 400

@@ -5,7 +5,6 @@ failures, and must settle afterwards.
 encryption and native nodes. A failure prints its seed.
 """
 
-import os
 from collections import Counter
 
 import pytest
@@ -15,11 +14,10 @@ from tests.support.cluster_sim.encryption_run import ConversionSimulation, Encry
 from tests.support.cluster_sim.image_run import ImageSimulation
 from tests.support.cluster_sim.native_run import NativeSimulation
 from tests.support.cluster_sim.route_run import RouteSimulation
-from tests.support.cluster_sim.run import ACTS, run_seed
+from tests.support.cluster_sim.run import ACTS, run_seed, seeds
 from tests.support.cluster_sim.volume_run import VolumeSimulation
 
 pytestmark = pytest.mark.slow
-DEFAULT_SEEDS = "0-51"
 DEFAULT_VOLUME_SEEDS = "0-14"
 DEFAULT_IMAGE_SEEDS = "0-9"
 DEFAULT_ENCRYPTION_SEEDS = "0-5"
@@ -28,14 +26,6 @@ DEFAULT_NATIVE_SEEDS = "0-2"
 SEEDS_FOR_ALL_ACTIONS = 50
 DONE: Counter[str] = Counter()
 OUTCOMES: Counter[str] = Counter()
-
-
-def seeds(default: str = DEFAULT_SEEDS) -> list[int]:
-    found: list[int] = []
-    for part in os.environ.get("CLUSTER_SEEDS", default).split(","):
-        first, _, last = part.partition("-")
-        found += range(int(first), int(last or first) + 1)
-    return found
 
 
 @pytest.mark.parametrize("seed", seeds())

@@ -4,8 +4,8 @@ import pytest
 
 from core.model import CronResult
 from manager.workloads import cron
-from tests.sim.manager.test_cluster_sim import seeds
 from tests.support.cluster_sim.cron_run import CronSimulation
+from tests.support.cluster_sim.run import seeds
 
 pytestmark = pytest.mark.slow
 

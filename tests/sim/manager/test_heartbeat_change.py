@@ -10,10 +10,8 @@ from core.clock import SECOND
 from core.model import NodeState
 from manager.control.api import NO_ROTATIONS
 from manager.state.store import Transaction
-from manager.transactions.cluster import update_cluster
-from tests.sim.manager.test_many_nodes import Disturbances, settle
 from tests.support.fakes.programs import ProgramLoop
-from tests.support.memory.large_cluster import ADDRESSES, Costs, LargeCluster, LoopClock
+from tests.support.memory.large_cluster import ADDRESSES, Costs, Disturbances, LargeCluster, LoopClock, settle
 
 FAST = Costs(connection=0.001, registration=0.001, message=0.0001, entry=0.001, byte=0)
 ELECTION = 1.0

@@ -15,48 +15,15 @@ import pytest
 import structlog
 
 from core.errors import Unavailable
-from core.model import Node, NodeState, Task, TaskState
+from core.model import Task, TaskState
 from core.timing import timing
-from manager.state.store import Commit, EventKind
+from manager.state.store import Commit
 from tests.support.fakes.programs import ProgramLoop
-from tests.support.memory.large_cluster import ADDRESSES, Costs, LargeCluster
+from tests.support.memory.large_cluster import ADDRESSES, SETTLE_LIMIT, Costs, Disturbances, LargeCluster, settle
 
 pytestmark = pytest.mark.slow
 NODES = int(os.environ.get("SIM_NODES", "500"))
 SLOW = Costs(connection=2 / NODES, registration=8 / NODES, message=0.4 / NODES, entry=0.008, byte=8e-7)
-LIMIT = 240.0
-"""The longest time until all nodes are connected and all tasks run, in simulated seconds."""
-
-
-class Disturbances:
-    """Records nodes that are marked as down, and tasks that are stopped, replaced or moved."""
-
-    def __init__(self, cluster: LargeCluster) -> None:
-        self.found: list[str] = []
-        self.services_complete = False
-        """Whether all services have their tasks. If so, each new task replaces another task."""
-        cluster.store.watch(self._observe)
-
-    def _observe(self, commit: Commit) -> None:
-        for event in commit.events:
-            item = event.object
-            if isinstance(item, Node) and item.status.state is NodeState.DOWN:
-                self.found.append(f"{item.id} is down: {item.status.message}")
-            elif isinstance(item, Task) and (self.services_complete or event.kind is EventKind.DELETE):
-                old = event.old
-                if not isinstance(old, Task) or (old.node_id, old.desired_state) != (item.node_id, item.desired_state):
-                    self.found.append(f"{event.kind.name} of {item.id}: {item.desired_state.name} on {item.node_id}")
-
-
-async def settle(cluster: LargeCluster, disturbances: Disturbances) -> None:
-    """Wait until all nodes are connected and all tasks run. Fail if there were disturbances."""
-    now = asyncio.get_running_loop().time
-    start = now()
-    async with asyncio.timeout(LIMIT):
-        while not cluster.is_complete():  # noqa: ASYNC110, there is no event to wait for
-            await asyncio.sleep(1)
-    print(f"complete after {now() - start:.0f} simulated seconds")
-    assert disturbances.found[:10] == []
 
 
 async def lose_leader_and_all_daemons(nodes: int) -> None:
@@ -74,14 +41,14 @@ async def lose_leader_and_all_daemons(nodes: int) -> None:
 
     await asyncio.sleep(timing(nodes).agent.standby_interval + 10)  # all standby sessions are opened
     index = cluster.store.index
-    cluster.managers[ADDRESSES[1]].program.compute(LIMIT)  # the leader hangs, and its connections stay open
+    cluster.managers[ADDRESSES[1]].program.compute(SETTLE_LIMIT)  # the leader hangs, and its connections stay open
     cluster.elect(ADDRESSES[0])
     await settle(cluster, disturbances)
     assert cluster.store.index == index, "the nodes must stay ready"
 
     cluster.elect("")
     await cluster.stop_agents()
-    await asyncio.sleep(LIMIT)
+    await asyncio.sleep(SETTLE_LIMIT)
     cluster.elect(ADDRESSES[2])
     cluster.start_agents()
     await settle(cluster, disturbances)

@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.sim.manager.test_cluster_sim import seeds
 from tests.support.cluster_sim.mixed.broken_run import BrokenSimulation
 from tests.support.cluster_sim.mixed.run import MixedSimulation
 from tests.support.cluster_sim.mixed.uneven.run import simulation_of
+from tests.support.cluster_sim.run import seeds
 
 QUICK_SEEDS = (10, 18, 22, 47)
 """They have a tight cluster, a mistyped constraint and tag, a deployment in a watch, and a rebalanced migration."""

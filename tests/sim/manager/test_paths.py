@@ -3,9 +3,9 @@
 import pytest
 
 from core.model import Node
-from manager.rules import paths
-from tests.sim.manager.test_cluster_sim import seeds
+from manager.queries import paths
 from tests.support.cluster_sim.path_run import NETWORK, PathSimulation
+from tests.support.cluster_sim.run import seeds
 
 pytestmark = pytest.mark.slow
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.sim.manager.test_cluster_sim import seeds
 from tests.support.cluster_sim.quorum_run import QuorumSimulation
+from tests.support.cluster_sim.run import seeds
 
 pytestmark = pytest.mark.slow
 

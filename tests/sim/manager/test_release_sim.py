@@ -3,13 +3,13 @@
 import pytest
 
 from core.settings.releases import ACTIVE, Cause, State
-from tests.sim.manager.test_cluster_sim import seeds
 from tests.support.cluster_sim.hang_run import HangSimulation
 from tests.support.cluster_sim.pressure_run import PressureSimulation
 from tests.support.cluster_sim.release_backup_run import ReleaseBackupSimulation
 from tests.support.cluster_sim.release_run import ReleaseSimulation
 from tests.support.cluster_sim.release_switch_run import SwitchSimulation
 from tests.support.cluster_sim.restart_run import RestartSimulation
+from tests.support.cluster_sim.run import seeds
 from tests.support.cluster_sim.stop_run import StopSimulation
 
 pytestmark = pytest.mark.slow

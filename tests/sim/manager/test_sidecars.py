@@ -4,8 +4,8 @@ import pytest
 
 from manager.scheduler import scheduler
 from manager.workloads import sidecars
-from tests.sim.manager.test_cluster_sim import seeds
 from tests.support.cluster_sim.group_run import GroupSimulation
+from tests.support.cluster_sim.run import seeds
 
 pytestmark = pytest.mark.slow
 

@@ -15,9 +15,8 @@ from core.errors import PermissionDenied
 from core.model import Quota, Service, Team, TeamSpec
 from manager.rules.tasks import replicas_of
 from manager.state.store import Commit
-from tests.sim.manager.test_cluster_sim import seeds
 from tests.support.cluster_sim.autoscale_run import AutoscaleSimulation, AutoscaleUsers
-from tests.support.cluster_sim.run import run_seed
+from tests.support.cluster_sim.run import run_seed, seeds
 
 pytestmark = pytest.mark.nightly
 QUOTA = 14

@@ -8,8 +8,7 @@ import pytest
 
 from manager.state.backup import write_copy
 from manager.state.store import Store
-from tests.sim.manager.test_cluster_sim import seeds
-from tests.support.cluster_sim.run import run_seed
+from tests.support.cluster_sim.run import run_seed, seeds
 from tests.support.cluster_sim.unattended_run import UnattendedSimulation, UnattendedVolumeSimulation
 
 pytestmark = pytest.mark.slow

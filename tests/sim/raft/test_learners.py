@@ -4,11 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.sim.raft.test_lost_leader import MANAGER_TIMING
-from tests.sim.raft.test_unreachable_members import drop_everything
 from tests.support.raft_sim.member import Member
 from tests.support.raft_sim.simulated import simulated
-from tests.support.raft_sim.world import World
+from tests.support.raft_sim.world import MANAGER_TIMING, World, drop_everything
 
 
 def add_learner(world: World, leader: Member) -> Member:

@@ -8,18 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from core.clock import MILLISECOND, SECOND
-from raft.api import Timing
 from tests.support.raft_sim.simulated import simulated
 from tests.support.raft_sim.stage import Stage
-
-MANAGER_TIMING = Timing(
-    heartbeat=250 * MILLISECOND,
-    election_min=1000 * MILLISECOND,
-    election_max=1800 * MILLISECOND,
-    check_quorum=3 * SECOND,
-)
-"""The timing that managers use."""
+from tests.support.raft_sim.world import MANAGER_TIMING
 
 
 @pytest.mark.parametrize("size", [3, 5])

@@ -5,20 +5,11 @@ from pathlib import Path
 import pytest
 
 from core.clock import SECOND
-from tests.sim.raft.test_lost_leader import MANAGER_TIMING
-from tests.support.raft_sim.member import Member
 from tests.support.raft_sim.simulated import simulated
-from tests.support.raft_sim.world import World
+from tests.support.raft_sim.world import MANAGER_TIMING, drop_everything
 
 REFUSED_WITHIN = 2.0
 """The longest time from the loss of the quorum until members refuse requests, in seconds."""
-
-
-def drop_everything(world: World, member: Member) -> None:
-    """Cut all links of `member` without a TCP reset, as a power cut does."""
-    for other in world.members:
-        if other != member.id:
-            world.partition(member.id, other, both=True, noticed=False)
 
 
 @pytest.mark.parametrize("size", [3, 5])

@@ -1,5 +1,6 @@
 """Runs random actions and failures for two minutes. Then the cluster must settle."""
 
+import os
 from collections import Counter
 from dataclasses import dataclass, field
 from random import Random
@@ -20,6 +21,7 @@ PAUSE = 1.5
 
 
 ACTS = (*Users.ACTS, *Failures.ACTS)
+DEFAULT_SEEDS = "0-51"
 
 
 @dataclass
@@ -102,3 +104,12 @@ def run_seed(seed: int, seconds: int = FAILURE_SECONDS, kind: type[Simulation] =
     simulation.settle()
     run.entries, run.outcomes = simulation.log.entries, simulation.world.volume_rules.outcomes
     return run
+
+
+def seeds(default: str = DEFAULT_SEEDS) -> list[int]:
+    """Return the seeds in CLUSTER_SEEDS, or else in `default`, such as "0-9,17"."""
+    found: list[int] = []
+    for part in os.environ.get("CLUSTER_SEEDS", default).split(","):
+        first, _, last = part.partition("-")
+        found += range(int(first), int(last or first) + 1)
+    return found

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from typing import Any
 
+from core.settings.labels import STACK
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.pages import read_page
 from pyswarm.dashboard.views.problems import findings_path
@@ -12,6 +13,8 @@ Json = Any
 NOW = 1_797_740_000.0
 """The present time of the views, in seconds since 1970."""
 JUST_NOW, LONG_AGO = "2026-12-20T04:13:15Z", "2026-12-20T03:00:00Z"
+RUNS = {"Every": 3600 * 10**9, "Running": False, "Error": "", "Overdue": False}
+MOVE = {"Kind": "move", "Hostname": "w2", "Step": "copying", "Copied": 620, "Total": 1000}
 
 
 def service(name: str, replicas: int = 1, **fields: Json) -> Json:
@@ -83,3 +86,12 @@ def with_findings(found: Cluster, address: str, *findings: Json) -> Cluster:
     """Give the page at `address` these findings."""
     found.responses[findings_path(read_page(address))] = list(findings)
     return found
+
+
+def shop(state: str = "ready", **fields: Json) -> Cluster:
+    """Return a cluster in which `db` of the stack `shop` has the volume `data` on w1. w2 has an unused volume."""
+    db = service("db")
+    db["Spec"]["Labels"] = {STACK: "shop"}
+    db["Spec"]["TaskTemplate"]["ContainerSpec"]["Mounts"] = [{"Type": "volume", "Source": "data"}]
+    volumes = [volume("data", "db", **fields), volume("attic", node_name="w2")]
+    return cluster([db], [node("w1", state), node("w2")], [task("db", 1)], volumes)

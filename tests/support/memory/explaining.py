@@ -1,18 +1,26 @@
-"""Create workers and services for tests of `explain`."""
+"""Workers, services and risks for tests of the diagnosis."""
+
+from collections.abc import Iterable
+from dataclasses import replace
 
 from core.model import (
     ContainerSpec,
+    ManagerStatus,
     Node,
     NodeDescription,
     NodeSpec,
     NodeState,
     NodeStatus,
     Platform,
+    Reachability,
     Resources,
     Service,
     TaskSpec,
 )
+from manager.diagnosis.risks import risks_of
+from manager.queries.finding import Finding
 from tests.support.memory.control_world import ControlWorld
+from tests.support.memory.small_cluster import SmallCluster
 
 GIB = 1 << 30
 
@@ -40,3 +48,14 @@ async def put(world: ControlWorld, name: str, **fields: object) -> Node:
 
 async def create(world: ControlWorld, **task: object) -> Service:
     return await world.create(task=TaskSpec(container=ContainerSpec(image="nginx"), **task))
+
+
+def risks(cluster: SmallCluster, managers: Iterable[str] = "abc") -> list[Finding]:
+    voters = [
+        replace(cluster.node(name), manager=ManagerStatus("", False, Reachability.REACHABLE)) for name in managers
+    ]
+    tx = cluster.store.transaction()
+    try:
+        return list(risks_of(tx, voters, cluster.new_id, cluster.now))
+    finally:
+        tx.rollback()

@@ -14,7 +14,7 @@ from random import Random
 from core.clock import SECOND
 from core.errors import DeadlineExceeded, Unavailable
 from core.ids import new_id
-from core.model import ContainerSpec, Node, NodeState, Role, Service, ServiceSpec, TaskSpec, TaskState
+from core.model import ContainerSpec, Node, NodeState, Role, Service, ServiceSpec, Task, TaskSpec, TaskState
 from core.timing import Timeouts
 from identity.keys import new_key_and_csr
 from identity.model import NodeIdentity
@@ -25,7 +25,7 @@ from manager.dispatcher import Dispatcher, DispatcherServicer
 from manager.feeds import new_feeds
 from manager.server.leader import LeaderLoop
 from manager.state.replicator import Replicator
-from manager.state.store import Store
+from manager.state.store import Commit, EventKind, Store
 from manager.streams.logbroker import LogBroker
 from raft import Leadership, Member
 from tests.support.fakes.fake_executor import FakeExecutor
@@ -40,6 +40,8 @@ ADDRESSES = ("m1:2377", "m2:2377", "m3:2377")
 _START = 1_800_000_000 * SECOND
 _YEAR = 365 * 24 * 3600 * SECOND
 _HANG_SECONDS = 300
+SETTLE_LIMIT = 240.0
+"""The longest time until all nodes are connected and all tasks run, in simulated seconds."""
 
 
 @dataclass(frozen=True)
@@ -253,3 +255,34 @@ class _Link:
     def miss_ping(self) -> None:
         if self._stream is not None:
             self._stream.fail(Unavailable("the ping was not answered"))
+
+
+class Disturbances:
+    """Records nodes that are marked as down, and tasks that are stopped, replaced or moved."""
+
+    def __init__(self, cluster: LargeCluster) -> None:
+        self.found: list[str] = []
+        self.services_complete = False
+        """Whether all services have their tasks. If so, each new task replaces another task."""
+        cluster.store.watch(self._observe)
+
+    def _observe(self, commit: Commit) -> None:
+        for event in commit.events:
+            item = event.object
+            if isinstance(item, Node) and item.status.state is NodeState.DOWN:
+                self.found.append(f"{item.id} is down: {item.status.message}")
+            elif isinstance(item, Task) and (self.services_complete or event.kind is EventKind.DELETE):
+                old = event.old
+                if not isinstance(old, Task) or (old.node_id, old.desired_state) != (item.node_id, item.desired_state):
+                    self.found.append(f"{event.kind.name} of {item.id}: {item.desired_state.name} on {item.node_id}")
+
+
+async def settle(cluster: LargeCluster, disturbances: Disturbances) -> None:
+    """Wait until all nodes are connected and all tasks run. Fail if there were disturbances."""
+    now = asyncio.get_running_loop().time
+    start = now()
+    async with asyncio.timeout(SETTLE_LIMIT):
+        while not cluster.is_complete():  # noqa: ASYNC110, there is no event to wait for
+            await asyncio.sleep(1)
+    print(f"complete after {now() - start:.0f} simulated seconds")
+    assert disturbances.found[:10] == []

@@ -19,6 +19,7 @@ from core.model import (
     UpdateOrder,
     WantedService,
 )
+from core.model.releases import UpdatePlan
 from core.settings.labels import STACK
 from core.settings.releases import Revert
 from manager.releases import submission
@@ -62,3 +63,11 @@ def submit(cluster: SmallCluster, request: ReleaseRequest, memory: MemoryUse = U
 
 def release_of(cluster: SmallCluster, number: int) -> Release:
     return cluster.store.named(Release, f"shop/{number}")
+
+
+def plans_of(release: Release) -> dict[str, UpdatePlan]:
+    return {member.name: member.plan for member in release.services}
+
+
+def methods_of(release: Release) -> dict[str, str]:
+    return {name: plan.method for name, plan in plans_of(release).items() if plan}

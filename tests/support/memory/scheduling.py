@@ -10,6 +10,7 @@ from core.model import (
     LogDriver,
     Mount,
     NetworkReference,
+    NodeSpec,
     Placement,
     Platform,
     PortConfig,
@@ -23,6 +24,8 @@ from core.model import (
 )
 from manager.scheduler import Scheduler
 from tests.support.memory.stage import Stage, make_node
+
+ZONE, RACK = "node.labels.az", "node.labels.rack"
 
 
 class Scheduling(Stage):
@@ -104,3 +107,16 @@ def waiting_task(
         ),
         status=TaskStatus(state=TaskState.PENDING),
     )
+
+
+def by_label(stage: Scheduling, service_id: str, *labels: str) -> Counter[tuple[str, ...]]:
+    found: Counter[tuple[str, ...]] = Counter()
+    for node_id, tasks in stage.where(service_id).items():
+        node = stage.tx.node(node_id)
+        found[tuple(node.spec.labels.get(label, "") for label in labels)] += tasks
+    return found
+
+
+def put_nodes(stage: Scheduling, count: int, memory: int = 8 << 30, **labels: str) -> None:
+    for _ in range(count):
+        stage.put(make_node(f"node{stage.writes()}", memory=memory, spec=NodeSpec(labels=labels)))

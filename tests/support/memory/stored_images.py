@@ -1,11 +1,16 @@
 """Stores descriptions of images in a cluster in memory, in place of pushes and of holders' reports."""
 
+from dataclasses import replace
+
 from core.docker import oci
-from core.model import Blob, Image, ImageSpec, ImageStatus, Platform
+from core.docker.images import reference_of
+from core.model import Blob, Image, ImageSpec, ImageStatus, Platform, Role
 from manager.images import catalog
 from manager.images.holders import copying
 from manager.images.orders import record_status
 from manager.state.store import Transaction
+from tests.support.memory.small_cluster import SmallCluster, spec
+from tests.support.memory.stage import make_node
 
 
 def image_spec(name: str, build: object, labels: dict[str, str] | None = None, architecture: str = "") -> ImageSpec:
@@ -32,3 +37,40 @@ def report_copies(tx: Transaction, image_id: str, *node_ids: str, error: str = "
     assert image is not None
     for holder in [item for item in image.holders if item.node_id in node_ids] if node_ids else copying(tx, image):
         record_status(tx, holder.node_id, ImageStatus(image_id, holder.since, not error, error))
+
+
+class ImageCluster(SmallCluster):
+    """Nodes whose names begin with `m` are managers. Images are pushed to the first node."""
+
+    def __init__(self, names: str) -> None:
+        super().__init__()
+        self.first = names.split()[0]
+        for name in names.split():
+            self.add(name)
+
+    def add(self, name: str, **fields) -> None:
+        role = Role.MANAGER if name.startswith("m") else Role.WORKER
+        self.put_node(replace(make_node(name, **fields), role=role))
+        self.settle()
+
+    def push(self, build: object = 1, name: str = "web", **fields) -> str:
+        self.wait(1)
+        image_id = self.write(lambda tx: push_to(tx, image_spec(name, build, **fields), self.first, self.now))
+        self.settle()
+        return image_id
+
+    def copied(self, image_id: str, *names: str, error: str = "") -> None:
+        self.write(lambda tx: report_copies(tx, image_id, *names, error=error))
+        self.settle()
+
+    def image(self, image_id: str) -> Image:
+        return self.store.get(Image, image_id)
+
+    def holders(self, image_id: str) -> str:
+        return " ".join(sorted(holder.node_id for holder in self.image(image_id).holders))
+
+    def using(self, image_id: str, **fields):
+        return spec(image=reference_of(self.image(image_id).spec), **fields)
+
+    def stored(self) -> set[str]:
+        return {image.id for image in self.store.all(Image)}

@@ -4,9 +4,11 @@ from dataclasses import replace
 
 from core.model import (
     Availability,
+    BackupSnapshot,
     BackupTarget,
     BackupTargetSpec,
     ContainerSpec,
+    CopyKind,
     LocalVolume,
     Mount,
     NodeState,
@@ -19,11 +21,13 @@ from core.model import (
     Volume,
     VolumeAction,
     VolumeCommand,
+    VolumeCopy,
     VolumeJob,
     VolumeJobKind,
     VolumeJobStatus,
     VolumeOptions,
 )
+from core.model import VolumeJobKind as Job
 from core.settings.volumes import BACKUP_CHECKS, HOMES, PARTNERS, PREFIX, RESTIC, RSYNC
 from manager.storage.volumes import commands, problems
 from manager.storage.volumes.orders import orders_for
@@ -133,3 +137,17 @@ class VolumeCluster(SmallCluster):
 
     def problems(self, service: Service) -> str:
         return "\n".join(problems.of_service(self.store, self.service(service.id), self.now))
+
+
+def back_up(cluster, snapshot_id="aaaa"):
+    snapshots = (*cluster.volume().snapshots, BackupSnapshot(snapshot_id, cluster.now, tag=cluster.volume().data_tag))
+    cluster.respond(Job.BACKUP, is_done=True, data_at=cluster.now, snapshots=snapshots)
+
+
+def copy_to_standby(cluster):
+    place = cluster.volume().standby.place
+    cluster.wait(1)
+    cluster.respond(Job.RECEIVE, is_ready=True)
+    cluster.report_volumes(place, copies=(VolumeCopy("data", "standby", CopyKind.STANDBY, at=cluster.now),))
+    cluster.respond(Job.SEND_STANDBY, is_done=True, data_at=cluster.now)
+    return place

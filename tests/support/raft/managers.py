@@ -6,6 +6,7 @@ import json
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from pathlib import Path
 
 import grpc
@@ -33,6 +34,13 @@ STEADY = Timing(
 """Long timeouts, so that pauses of a slow machine cause no elections. An election starts at once if the leader
 transfers its leadership or loses its connections."""
 _DAY = 86_400 * SECOND
+HASTY = Timing(
+    heartbeat=50 * MILLISECOND,
+    election_min=300 * MILLISECOND,
+    election_max=600 * MILLISECOND,
+    check_quorum=SECOND,
+)
+SMALL = replace(STEADY, snapshot_entries=20, keep_entries=2)
 
 
 class Authority:

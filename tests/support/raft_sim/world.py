@@ -26,6 +26,13 @@ TIMING = Timing(
     keep_entries=5,
 )
 _CHECK_SECONDS = 0.4
+MANAGER_TIMING = Timing(
+    heartbeat=250 * MILLISECOND,
+    election_min=1000 * MILLISECOND,
+    election_max=1800 * MILLISECOND,
+    check_quorum=3 * SECOND,
+)
+"""The timing that managers use."""
 
 
 class World:
@@ -171,3 +178,10 @@ class World:
 
     def request_id(self) -> bytes:
         return b"request %d" % next(self._requests)
+
+
+def drop_everything(world: World, member: Member) -> None:
+    """Cut all links of `member` without a TCP reset, as a power cut does."""
+    for other in world.members:
+        if other != member.id:
+            world.partition(member.id, other, both=True, noticed=False)

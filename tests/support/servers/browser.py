@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import subprocess
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -67,3 +68,11 @@ async def visit(browser: Browser, **options: object) -> AsyncIterator[Visit]:
         yield Visit(context, await context.new_page())
     finally:
         await context.close()
+
+
+def trust(home: Path, *roots: Path) -> None:
+    """Add roots to the store of the user's Chromium, as docs/reference/routes.md describes it."""
+    store = home / ".pki/nssdb"
+    store.mkdir(parents=True, exist_ok=True)
+    for root in roots:
+        subprocess.run(["certutil", "-d", f"sql:{store}", "-A", "-t", "C,,", "-n", root.stem, "-i", root], check=True)

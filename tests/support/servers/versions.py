@@ -9,12 +9,15 @@ import subprocess
 import sys
 import tarfile
 import tomllib
+from collections.abc import Iterator
+from contextlib import contextmanager
 from importlib.metadata import version
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from core.errors import PyswarmError
 from pyswarm.client.connection import Client
+from tests.support.ports import free_port
 from tests.support.waiting import wait_for
 
 PROJECT = Path(__file__).parents[3]
@@ -140,3 +143,20 @@ class Daemon:
         except (PyswarmError, OSError):
             return {}
         return {node["Description"]["Hostname"]: node["ManagerStatus"] for node in nodes if node.get("ManagerStatus")}
+
+
+@contextmanager
+def daemons(folder: Path, **sources: Path) -> Iterator[list[Daemon]]:
+    """Run a daemon from each source folder."""
+    port = free_port(2)
+    made = [
+        Daemon(name, f"127.0.0.{number}:{port}", folder / name, source)
+        for number, (name, source) in enumerate(sources.items(), 2)
+    ]
+    try:
+        for daemon in made:
+            daemon.start()
+        yield made
+    finally:
+        for daemon in made:
+            daemon.stop()

@@ -2,7 +2,7 @@
 
 from pyswarm.dashboard.views.pages import read_page, reads_for
 from tests.support.data.dashboard_data import cluster
-from tests.unit.dashboard.test_views import texts, view
+from tests.unit.dashboard.views import texts, view
 
 NAMES = dict.fromkeys(("Manager", "User", "TokenID", "Address", "Action", "Object", "Stack", "Result"), "x")
 

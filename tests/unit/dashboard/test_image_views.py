@@ -8,13 +8,12 @@ from manager.images.usage import services_by_image, users_by_image
 from pyswarm.daemon.wire.explanation import show_finding
 from pyswarm.daemon.wire.images import show_image
 from tests.support.data.dashboard_data import cluster, with_findings
-from tests.unit.dashboard.test_views import rows, view
-from tests.unit.dashboard.test_volume_views import problems
-from tests.unit.manager.images.test_image_keeper import Cluster
+from tests.support.memory.stored_images import ImageCluster
+from tests.unit.dashboard.views import problems, rows, view
 
 
 def test_images_are_listed_and_missing_copies_are_one_problem():
-    stored = Cluster("m1 w1")
+    stored = ImageCluster("m1 w1")
     for build in (1, 2):
         stored.copied(newest := stored.push(build))
     stored.create(stored.using(newest))

@@ -1,7 +1,7 @@
 """No page shows a task on a node that is down as running."""
 
 from tests.support.data.dashboard_data import cluster, node, service, task
-from tests.unit.dashboard.test_views import rows, view
+from tests.unit.dashboard.views import rows, view
 
 PINNED, REPLACED = task("db", 1), task("web", 1, DesiredState="shutdown")
 CLUSTER = cluster([service("db"), service("web")], [node("w1", "down")], [PINNED, REPLACED])

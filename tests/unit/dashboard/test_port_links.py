@@ -4,7 +4,7 @@ import pytest
 
 from pyswarm.dashboard.cluster import Cluster
 from tests.support.data.dashboard_data import cluster, node, service, task
-from tests.unit.dashboard.test_views import Json, rows, view
+from tests.unit.dashboard.views import Json, rows, view
 
 
 def port(published: int, target: int = 80, **fields: str) -> Json:

@@ -9,7 +9,7 @@ from pyswarm.dashboard.views.pages import read_page, reads_for
 from pyswarm.dashboard.views.release import release_path
 from pyswarm.dashboard.views.releases import releases_path
 from tests.support.data.dashboard_data import LONG_AGO, Json, cluster, service
-from tests.unit.dashboard.test_views import rows, texts, view
+from tests.unit.dashboard.views import rows, texts, view
 
 RETURN = ["Return to this release"]
 

@@ -4,7 +4,7 @@ from core.settings.labels import STACK
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.pages import read_page, reads_for
 from tests.support.data.dashboard_data import cluster, node, service, task
-from tests.unit.dashboard.test_views import rows, view
+from tests.unit.dashboard.views import rows, view
 
 OWNER = {"ServiceID": "id-web", "ServiceName": "web"}
 FINE = {

@@ -11,7 +11,7 @@ from pyswarm.dashboard.views.settings import difference
 from tests.support.data.dashboard_data import cluster, service
 from tests.support.data.spec_fields import MODE, SERVICE, SERVICE_BASE, put
 from tests.unit.daemon.wire.specs import FULL
-from tests.unit.dashboard.test_views import Json, rows, texts, view
+from tests.unit.dashboard.views import Json, rows, texts, view
 
 SOURCE_CODE = re.compile(r"""[{}\[\]]|\b(True|False|None|true(?<!CMD true)|false|null)\b|[a-z]\.[A-Z]""")
 """Python's repr, JSON, and paths of fields."""

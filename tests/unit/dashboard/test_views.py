@@ -1,45 +1,20 @@
 """What the pages show. The tests in tests/dashboard use the same pages in a browser."""
 
 import copy
-from typing import Any
 
 import pytest
 
 from pyswarm.client.texts.services import task_name
 from pyswarm.common.http import as_json
-from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.usage import Usage
 from pyswarm.dashboard.views.pages import read_page, usage_query, view_of
 from pyswarm.dashboard.views.parts import Context
 from pyswarm.dashboard.views.reasons import marked_up
 from tests.support.data.dashboard_data import JUST_NOW, NOW, cluster, finding, node, service, task, with_findings
 from tests.support.data.statuses import managers_status
+from tests.unit.dashboard.views import Json, rows, texts, view
 
-Json = Any
 WEB = service("web", 2, Endpoint={"Ports": [{"Protocol": "tcp", "TargetPort": 80, "PublishedPort": 8080}]})
-
-
-def view(found: Cluster, address: str, **fields: Json) -> Json:
-    return view_of(Context(read_page(address), found, NOW, **fields))
-
-
-def texts(shown: Json) -> str:
-    """Return all texts of a view or of a part of it."""
-    if isinstance(shown, dict):
-        return " ".join(map(texts, shown.values()))
-    return " ".join(map(texts, shown)) if isinstance(shown, list) else str(shown)
-
-
-def rows(shown: Json, title: str = "") -> dict[str, Json]:
-    """Return the rows of the table `title` by the text of their first cell. The keys of a row are the columns."""
-    (table,) = (part for part in shown["parts"] if part["kind"] == "table" and part["title"] == title)
-    names = [column["title"] for column in table["columns"]]
-    return {_first(row): dict(zip(names, row["cells"], strict=True)) for row in table["rows"]}
-
-
-def _first(row: Json) -> str:
-    first = row["cells"][0]
-    return first if isinstance(first, str) else first["text"]
 
 
 def failed(service_name: str, slot: int, at: str = JUST_NOW) -> Json:

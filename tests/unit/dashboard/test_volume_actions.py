@@ -6,9 +6,8 @@ from core.errors import FailedPrecondition, InvalidArgument, NotFound
 from core.settings.volumes import BACKUP
 from pyswarm.dashboard.actions import plan
 from pyswarm.dashboard.cluster import Cluster
-from tests.support.data.dashboard_data import JUST_NOW, LONG_AGO
-from tests.unit.dashboard.test_views import Json, rows, texts, view
-from tests.unit.dashboard.test_volume_views import MOVE, RUNS, shop
+from tests.support.data.dashboard_data import JUST_NOW, LONG_AGO, MOVE, RUNS, shop
+from tests.unit.dashboard.views import Json, rows, texts, view
 
 SNAPSHOTS = [
     {"ID": "aaaaaaaa", "At": LONG_AGO, "Size": 1, "Current": False, "Foreign": True},

@@ -1,46 +1,21 @@
 """What the pages show about volumes."""
 
-from typing import Any
-
 import pytest
 
-from core.settings.labels import STACK
-from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.pages import read_page, reads_for
 from tests.support.data.dashboard_data import (
     JUST_NOW,
     LONG_AGO,
+    MOVE,
     NOW,
-    cluster,
+    RUNS,
     finding,
-    node,
-    service,
-    task,
-    volume,
+    shop,
     with_findings,
 )
-from tests.unit.dashboard.test_views import rows, view
+from tests.unit.dashboard.views import Json, problems, rows, view
 
-Json = Any
-RUNS = {"Every": 3600 * 10**9, "Running": False, "Error": "", "Overdue": False}
-MOVE = {"Kind": "move", "Hostname": "w2", "Step": "copying", "Copied": 620, "Total": 1000}
 DOWN = "volume data is on w1, which is down. Run `pyswarm volume forget data`, or wait"
-
-
-def shop(state: str = "ready", **fields: Json) -> Cluster:
-    """Return a cluster in which `db` of the stack `shop` has the volume `data` on w1. w2 has an unused volume."""
-    db = service("db")
-    db["Spec"]["Labels"] = {STACK: "shop"}
-    db["Spec"]["TaskTemplate"]["ContainerSpec"]["Mounts"] = [{"Type": "volume", "Source": "data"}]
-    volumes = [volume("data", "db", **fields), volume("attic", node_name="w2")]
-    return cluster([db], [node("w1", state), node("w2")], [task("db", 1)], volumes)
-
-
-def problems(shown: Json) -> dict[str, Json]:
-    """Return the items under "Needs attention" by their names; the page's own object has an empty name."""
-    parts = (inner for part in shown["parts"] for inner in part.get("parts", [part]))
-    items = (item for part in parts if part["kind"] == "problems" for item in part["items"])
-    return {item["title"] and item["title"]["text"]: item for item in items}
 
 
 @pytest.mark.parametrize("address", ["/service/db", "/stack/shop", "/node/w1", "/find?q=dat"])

@@ -9,7 +9,8 @@ from manager.diagnosis import Code, Severity, of_service, of_task, status_of
 from manager.diagnosis.releases import suspected_release
 from manager.orchestrator.start_conditions import has_completed
 from tests.support.memory.releases import server
-from tests.unit.manager.test_intersections import three_nodes, web, with_task
+from tests.support.memory.site_specs import web, with_task
+from tests.support.memory.stalling import three_nodes
 
 DB = server("db", "db:1")
 

@@ -1,22 +1,16 @@
 """Cases in which two features meet."""
 
-from dataclasses import replace
-
 import pytest
 
-from core.clock import SECOND
 from core.model import (
     Availability,
     NodeSpec,
     NodeVolumes,
     Placement,
-    ResourceRequirements,
-    Resources,
     RestartCondition,
     RestartPolicy,
     ServiceMode,
     TaskState,
-    UpdateConfig,
     UpdateOrder,
     VolumeAction,
     VolumeJobKind,
@@ -24,41 +18,12 @@ from core.model import (
 from core.settings import updates
 from core.settings.releases import ACTIVE, State
 from core.settings.volumes import MOVE_ON_DRAIN
-from tests.support.memory.releases import SAFE_UPDATE, migration, release_of, server
+from tests.support.memory.releases import migration, release_of, server
 from tests.support.memory.site import app
+from tests.support.memory.site_specs import ONE_AT_A_TIME, reserving, web, with_task
 from tests.support.memory.small_cluster import spec
+from tests.support.memory.stalling import seconds_while, three_nodes
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
-from tests.unit.manager.orchestrator.test_silent_nodes import Stalling
-
-ONE_AT_A_TIME = UpdateConfig(parallelism=1, monitor=20 * SECOND)
-
-
-def three_nodes():
-    site = Stalling()
-    site.put_node(replace(site.node("node-0"), id="node-2"))
-    return site
-
-
-def web(image, replicas=2, **fields):
-    return app("web", image, replicas, host="shop.test", rollback=SAFE_UPDATE, **fields)
-
-
-def with_task(service, **fields):
-    return replace(service, task=replace(service.task, **fields))
-
-
-def reserving(service, cpus):
-    return with_task(service, resources=ResourceRequirements(None, Resources(cpus * 10**9)))
-
-
-def seconds_while(site, condition):
-    """Run release 2 to its end. Return for how many seconds the condition held."""
-    seconds = 0
-    while release_of(site, 2).state in ACTIVE:
-        site.run(1)
-        seconds += bool(condition())
-    return seconds
-
 
 # When a task may stop
 

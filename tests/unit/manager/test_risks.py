@@ -1,6 +1,5 @@
 """The predicted cost of each node's failure equals what the controllers do when the node really fails."""
 
-from collections.abc import Iterable
 from dataclasses import replace
 from random import Random
 
@@ -9,10 +8,8 @@ import pytest
 from core.model import (
     Availability,
     LocalVolume,
-    ManagerStatus,
     NodeState,
     Placement,
-    Reachability,
     ResourceRequirements,
     Resources,
     RestartCondition,
@@ -28,22 +25,12 @@ from core.settings.routes import route_labels
 from core.settings.volumes import BACKUP
 from core.versions import FORMER_AVAILABILITY
 from manager.diagnosis.risks import risks_of
-from manager.finding import Code, Finding
-from tests.support.memory.small_cluster import SmallCluster, spec
-from tests.support.memory.volume_cluster import VolumeCluster, mount, using
-from tests.unit.manager.storage.test_volume_copies import back_up
-from tests.unit.manager.test_intersections import three_nodes, web
-
-
-def risks(cluster: SmallCluster, managers: Iterable[str] = "abc") -> list[Finding]:
-    voters = [
-        replace(cluster.node(name), manager=ManagerStatus("", False, Reachability.REACHABLE)) for name in managers
-    ]
-    tx = cluster.store.transaction()
-    try:
-        return list(risks_of(tx, voters, cluster.new_id, cluster.now))
-    finally:
-        tx.rollback()
+from manager.queries.finding import Code, Finding
+from tests.support.memory.explaining import risks
+from tests.support.memory.site_specs import web
+from tests.support.memory.small_cluster import spec
+from tests.support.memory.stalling import three_nodes
+from tests.support.memory.volume_cluster import VolumeCluster, back_up, mount, using
 
 
 def of_node(found: list[Finding], name: str) -> dict[str, str]:

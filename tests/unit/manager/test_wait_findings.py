@@ -12,12 +12,12 @@ from pyswarm.daemon.wire.service import show_service_spec
 from pyswarm.daemon.wire.task import show_short_task
 from pyswarm.daemon.wire.volumes import show_volume
 from pyswarm.dashboard.views.tasks import slots, why_stopped
+from tests.support.memory.site_specs import on_workers, published_web, worker
+from tests.support.memory.stalling import PROMOTED, deployed
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
-from tests.unit.manager.hazards.test_departures import PROMOTED, on_workers, worker
-from tests.unit.manager.orchestrator.test_silent_nodes import deployed, web
 
 
-@pytest.mark.parametrize("service", [web(), worker()], ids=["start-first", "stop-first"])
+@pytest.mark.parametrize("service", [published_web(), worker()], ids=["start-first", "stop-first"])
 def test_task_without_a_suitable_node_runs_with_one_lasting_warning(service: ServiceSpec):
     site = deployed(on_workers(service))
     for node in list(site.store.nodes()):

@@ -11,15 +11,13 @@ from hypothesis import strategies as st
 from core.clock import MILLISECOND
 from core.model import NodeSpec, Placement, Service, ServiceSpec
 from core.settings.zones import PREFER_ZONE, ZONE
-from manager.finding import Code, SubjectKind
+from manager.queries.finding import Code, SubjectKind
+from tests.support.memory.explaining import risks
+from tests.support.memory.layouts import deploy, moves
 from tests.support.memory.network_world import BACK, INGRESS, World, node, peer, task
-from tests.support.memory.scheduling import Scheduling
+from tests.support.memory.scheduling import RACK, Scheduling, by_label, put_nodes
 from tests.support.memory.small_cluster import spec
-from tests.support.memory.volume_cluster import VolumeCluster, mount, using
-from tests.unit.manager.orchestrator.test_layout import deploy, moves
-from tests.unit.manager.scheduler.test_scheduler_preferences import RACK, by_label, put_nodes
-from tests.unit.manager.storage.test_volume_copies import copy_to_standby
-from tests.unit.manager.test_risks import risks
+from tests.support.memory.volume_cluster import VolumeCluster, copy_to_standby, mount, using
 
 
 def test_nodes_learn_of_a_new_zone_and_of_a_service_that_ignores_zones():

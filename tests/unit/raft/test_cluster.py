@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from core.clock import MILLISECOND, SECOND
+from core.clock import SECOND
 from core.errors import (
     NoQuorum,
     NotLeader,
@@ -19,20 +19,12 @@ from core.errors import (
     Unavailable,
     UnknownOutcome,
 )
-from raft import Timing
 from raft.algorithm.snapshots import MIN_GROWTH
 from raft.storage.snapshot import FILE as SNAPSHOT
 from raft.storage.snapshot import SnapshotWriter
-from tests.support.raft.managers import STEADY, cluster, commit, until, wait_until_applied
+from tests.support.raft.managers import HASTY, SMALL, STEADY, cluster, commit, until, wait_until_applied
 
 pytestmark = pytest.mark.slow
-HASTY = Timing(
-    heartbeat=50 * MILLISECOND,
-    election_min=300 * MILLISECOND,
-    election_max=600 * MILLISECOND,
-    check_quorum=SECOND,
-)
-SMALL = replace(STEADY, snapshot_entries=20, keep_entries=2)
 
 
 async def test_single_manager_leads_and_accepts_writes(tmp_path: Path) -> None:

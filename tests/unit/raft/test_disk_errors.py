@@ -25,9 +25,9 @@ from raft.storage.seal import DataKey
 from raft.storage.snapshot import Snapshot, SnapshotWriter
 from raft.transport.snapshots import receive_snapshot
 from tests.support.file_operations import SECTOR, bad_sector, counted
+from tests.support.raft.disks import entry
 from tests.support.raft.lone_member import LoneMember, load
 from tests.support.raft.managers import until
-from tests.unit.raft.test_journal import entry
 
 CLUSTER, NODE = new_id(), new_id()
 TIMING = Timing(snapshot_entries=1000, keep_entries=4)

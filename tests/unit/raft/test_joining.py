@@ -15,8 +15,7 @@ from raft import wipe
 from raft.messages import Append, Message
 from raft.storage.snapshot import FILE
 from raft.transport.link import Link
-from tests.support.raft.managers import Cluster, Manager, Notebook, cluster, until
-from tests.unit.raft.test_cluster import SMALL, commit, wait_until_applied
+from tests.support.raft.managers import SMALL, Cluster, Manager, Notebook, cluster, commit, until, wait_until_applied
 
 pytestmark = pytest.mark.slow
 

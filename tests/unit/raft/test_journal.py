@@ -21,13 +21,9 @@ from raft.storage.frame import Damaged, Torn, frame, read_frames
 from raft.storage.journal import Journal
 from raft.storage.keys import create_keys
 from tests.support.file_operations import Died, counted
-from tests.support.raft.disks import Platter, lose_power
+from tests.support.raft.disks import Platter, entry, lose_power
 
 CLUSTER, NODE = new_id(), new_id()
-
-
-def entry(index: int, term: int = 1, size: int = 20) -> Entry:
-    return Entry(codec.encode_proposal(b"%d" % index, b"x" * size), index, term)
 
 
 def create(folder: Path) -> Journal:

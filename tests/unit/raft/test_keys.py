@@ -21,8 +21,7 @@ from raft.storage.snapshot import SnapshotWriter
 from tests.support.file_operations import Died, counted
 from tests.support.raft.disks import Platter, lose_power
 from tests.support.raft.lone_member import LoneMember, load
-from tests.support.raft.managers import cluster
-from tests.unit.raft.test_cluster import SMALL, commit, wait_until_applied
+from tests.support.raft.managers import SMALL, cluster, commit, wait_until_applied
 
 CLUSTER, NODE = new_id(), new_id()
 KEY, OTHER = bytes(range(32)), bytes(32)

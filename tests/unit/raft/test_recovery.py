@@ -13,8 +13,17 @@ from core.errors import FailedPrecondition, PermissionDenied, UnknownOutcome
 from raft import MAX_COMMAND, Timing, codec, create_from_copy, force_new_cluster
 from raft.storage import state
 from raft.storage.frame import MAX_FRAME
-from tests.support.raft.managers import STEADY, Cluster, Manager, Notebook, cluster, until
-from tests.unit.raft.test_cluster import SMALL, commit, wait_until_applied
+from tests.support.raft.managers import (
+    SMALL,
+    STEADY,
+    Cluster,
+    Manager,
+    Notebook,
+    cluster,
+    commit,
+    until,
+    wait_until_applied,
+)
 
 pytestmark = pytest.mark.slow
 LAST = b"remove the other members"

@@ -21,10 +21,9 @@ from proto import raft_pb2 as pb
 from proto.raft_pb2_grpc import RaftStub
 from raft import MAX_COMMAND, codec
 from raft.storage.errors import StorageFailed
-from tests.support.raft.managers import Authority, Manager, cluster, until
+from tests.support.raft.managers import Authority, Manager, cluster, commit, until
 from tests.support.refusals import refusal
 from tests.support.waiting import TIMEOUT
-from tests.unit.raft.test_cluster import commit
 
 
 async def exchange(credentials: Credentials, manager: Manager, *messages: pb.RaftMessage) -> grpc.aio.AioRpcError:

@@ -14,8 +14,7 @@ from raft.storage.header import Owner
 from raft.storage.seal import DataKey
 from raft.storage.snapshot import SnapshotWriter
 from raft.transport.snapshots import receive_snapshot
-from tests.support.raft.managers import Manager, cluster, until
-from tests.unit.raft.test_cluster import SMALL, commit, wait_until_applied
+from tests.support.raft.managers import SMALL, Manager, cluster, commit, until, wait_until_applied
 
 
 async def test_S9_next_snapshot_is_sent_instead_of_a_damaged_one(

@@ -17,6 +17,7 @@ from proto import dispatcher_pb2 as pb
 from proto import model_pb2
 from tests.support.data.tasks import make_task
 from tests.support.fakes.fake_executor import FakeExecutor, Script
+from tests.unit.worker.agents import open_session, reported_state
 from worker.database import MemoryDatabase
 from worker.node_watch import ENGINE_GRACE, PERIOD
 from worker.session.keeper import LONGEST_PAUSE
@@ -24,22 +25,11 @@ from worker.session.keeper import LONGEST_PAUSE
 S = TaskState
 
 
-async def open_session(cluster, addr="m1:2377", **welcome):
-    session = await cluster.managers[addr].session()
-    session.welcome(**welcome)
-    return session
-
-
-def state(session, task_id="task-1"):
-    status = session.statuses().get(task_id)
-    return status.state if status is not None else None
-
-
 async def test_assigned_task_runs_and_is_reported(cluster, start_agent):
     start_agent()
     session = await open_session(cluster)
     session.complete(make_task())
-    await session.until(lambda s: state(s) == S.RUNNING)
+    await session.until(lambda s: reported_state(s) == S.RUNNING)
     assert session.statuses()["task-1"].container.address == "172.17.0.2"
 
 
@@ -48,7 +38,7 @@ async def test_agent_knows_whether_a_leader_has_sent_assignments(cluster, start_
     session = await open_session(cluster)
     assert not agent.has_assignments()
     session.complete(make_task())
-    await session.until(lambda s: state(s) == S.RUNNING)
+    await session.until(lambda s: reported_state(s) == S.RUNNING)
     await asyncio.sleep(1)
     assert agent.has_assignments()
 
@@ -77,9 +67,9 @@ async def test_AGT_05_complete_assignments_replace_all_tasks(cluster, executor, 
     start_agent()
     session = await open_session(cluster)
     session.complete(make_task("stays"), make_task("goes"), make_task("stops"))
-    await session.until(lambda s: len(s.statuses()) == 3 and state(s, "stops") == S.RUNNING)
+    await session.until(lambda s: len(s.statuses()) == 3 and reported_state(s, "stops") == S.RUNNING)
     session.complete(make_task("stays"), make_task("stops", desired=S.SHUTDOWN), make_task("new"))
-    await session.until(lambda s: state(s, "new") == S.RUNNING and state(s, "stops") == S.SHUTDOWN)
+    await session.until(lambda s: reported_state(s, "new") == S.RUNNING and reported_state(s, "stops") == S.SHUTDOWN)
     await asyncio.sleep(1)
     assert executor.containers.keys() == {"stays", "stops", "new"}
     assert not executor.containers["stays"].ended.done()
@@ -90,7 +80,7 @@ async def test_AGT_05_incremental_assignments_do_not_change_other_tasks(cluster,
     session = await open_session(cluster)
     session.complete(make_task("a"), make_task("b"))
     session.incremental(make_task("c"), removed=["b", "unknown"])
-    await session.until(lambda s: state(s, "a") == S.RUNNING and state(s, "c") == S.RUNNING)
+    await session.until(lambda s: reported_state(s, "a") == S.RUNNING and reported_state(s, "c") == S.RUNNING)
     await asyncio.sleep(1)
     assert executor.containers.keys() == {"a", "c"}
 
@@ -103,7 +93,7 @@ async def test_AGT_05_lost_assignments_cause_a_new_session(cluster, executor, st
     session.incremental(make_task("b"))
     again = await open_session(cluster)
     again.complete(make_task("a"), make_task("b"), make_task("c"))
-    await again.until(lambda s: state(s, "c") == S.RUNNING)
+    await again.until(lambda s: reported_state(s, "c") == S.RUNNING)
     assert session.cancelled
 
 
@@ -111,14 +101,14 @@ async def test_complete_assignments_remove_containers_of_unassigned_tasks(cluste
     first = start_agent()
     session = await open_session(cluster)
     session.complete(make_task("old"))
-    await session.until(lambda s: state(s, "old") == S.RUNNING)
+    await session.until(lambda s: reported_state(s, "old") == S.RUNNING)
     await start_agent.stop(first)
     start_agent()
     session = await open_session(cluster)
     await asyncio.sleep(60)
     assert executor.containers.keys() == {"old"}
     session.complete(make_task("new"))
-    await session.until(lambda s: state(s, "new") == S.RUNNING)
+    await session.until(lambda s: reported_state(s, "new") == S.RUNNING)
     await asyncio.sleep(1)
     assert executor.containers.keys() == {"new"}
 
@@ -128,13 +118,13 @@ async def test_AGT_06_restarted_agent_resumes_its_tasks_and_reports_them(cluster
     first = start_agent(database=database)
     session = await open_session(cluster)
     session.complete(make_task("runs"), make_task("ends"))
-    await session.until(lambda s: state(s, "runs") == state(s, "ends") == S.RUNNING)
+    await session.until(lambda s: reported_state(s, "runs") == reported_state(s, "ends") == S.RUNNING)
     await start_agent.stop(first)
     executor.exit("ends", 3)
     start_agent(database=database)
     session = await open_session(cluster)
     session.complete(make_task("runs"), make_task("ends"))
-    await session.until(lambda s: state(s, "runs") == S.RUNNING and state(s, "ends") == S.FAILED)
+    await session.until(lambda s: reported_state(s, "runs") == S.RUNNING and reported_state(s, "ends") == S.FAILED)
     assert executor.containers.keys() == {"runs", "ends"}
 
 
@@ -143,7 +133,7 @@ async def test_AGT_06_restarted_agent_resumes_its_tasks_without_managers(cluster
     first = start_agent(database=database)
     session = await open_session(cluster)
     session.complete(make_task("runs"))
-    await session.until(lambda s: state(s, "runs") == S.RUNNING)
+    await session.until(lambda s: reported_state(s, "runs") == S.RUNNING)
     await start_agent.stop(first)
     cluster.managers.clear()
     start_agent(database=database)
@@ -158,7 +148,7 @@ async def test_AGT_06_new_session_starts_with_a_report_of_the_statuses_that_the_
     start_agent()
     session = await open_session(cluster)
     session.complete(make_task("a"), make_task("b"))
-    await session.until(lambda s: state(s, "a") == state(s, "b") == S.RUNNING)
+    await session.until(lambda s: reported_state(s, "a") == reported_state(s, "b") == S.RUNNING)
     session.fail(Unavailable("connection lost"))
     session = await open_session(cluster)
     session.complete(make_task("a"), make_task("b"))
@@ -187,7 +177,7 @@ async def test_AGT_06_new_session_does_not_report_statuses_that_the_leader_has(c
     start_agent()
     first = await open_session(cluster)
     first.complete(make_task("known"), make_task("unknown"))
-    await first.until(lambda s: state(s, "known") == state(s, "unknown") == S.RUNNING)
+    await first.until(lambda s: reported_state(s, "known") == reported_state(s, "unknown") == S.RUNNING)
     first.close()
     second = await open_session(cluster)
     second.complete(dataclasses.replace(make_task("known"), status=first.statuses()["known"]), make_task("unknown"))
@@ -201,7 +191,7 @@ async def test_AGT_09_update_from_shutdown_back_to_running_is_not_stored(cluster
     session = await open_session(cluster)
     session.complete(make_task(desired=S.SHUTDOWN))
     session.incremental(make_task(desired=S.RUNNING))
-    await session.until(lambda s: state(s) == S.SHUTDOWN)
+    await session.until(lambda s: reported_state(s) == S.SHUTDOWN)
     ((task, _),) = database.tasks()
     assert task.desired_state == S.SHUTDOWN
 
@@ -210,7 +200,7 @@ async def test_tasks_keep_running_without_managers(cluster, executor, start_agen
     agent = start_agent()
     session = await open_session(cluster)
     session.complete(make_task("a"))
-    await session.until(lambda s: state(s, "a") == S.RUNNING)
+    await session.until(lambda s: reported_state(s, "a") == S.RUNNING)
     assert agent.connected
     manager = cluster.managers.pop("m1:2377")
     session.fail(Unavailable("connection lost"))
@@ -303,7 +293,7 @@ async def test_short_outage_of_the_engine_is_not_reported(cluster, executor, sta
     start_agent()
     session = await open_session(cluster)
     session.complete(make_task("a"))
-    await session.until(lambda s: state(s, "a") == S.RUNNING)
+    await session.until(lambda s: reported_state(s, "a") == S.RUNNING)
     executor.set_down("dockerd restarts")
     await asyncio.sleep(ENGINE_GRACE - 2)
     executor.set_down("")
@@ -317,7 +307,7 @@ async def test_restarted_agent_with_tasks_waits_for_a_slow_engine(cluster, execu
     first = start_agent(database=database)
     session = await open_session(cluster)
     session.complete(make_task("a"))
-    await session.until(lambda s: state(s, "a") == S.RUNNING)
+    await session.until(lambda s: reported_state(s, "a") == S.RUNNING)
     await start_agent.stop(first)
     executor.set_down("timeout")
     start_agent(database=database)
@@ -418,12 +408,12 @@ async def test_published_task_stops_when_the_leader_releases_it(cluster, executo
     start_agent()
     session = await open_session(cluster)
     session.complete(make_task(ingress=True))
-    await session.until(lambda s: state(s) == S.RUNNING)
+    await session.until(lambda s: reported_state(s) == S.RUNNING)
     session.incremental(make_task(ingress=True, desired=S.SHUTDOWN))
     await asyncio.sleep(1)
-    assert state(session) == S.RUNNING
+    assert reported_state(session) == S.RUNNING
     session.incremental(released=["task-1", "unknown"])
-    await session.until(lambda s: state(s) == S.SHUTDOWN)
+    await session.until(lambda s: reported_state(s) == S.SHUTDOWN)
 
 
 async def test_leaving_node_removes_its_containers(cluster, start_agent):
@@ -431,7 +421,7 @@ async def test_leaving_node_removes_its_containers(cluster, start_agent):
     agent = start_agent(executor=executor)
     session = await open_session(cluster)
     session.complete(make_task("a"), make_task("b"))
-    await session.until(lambda s: state(s, "a") == state(s, "b") == S.RUNNING)
+    await session.until(lambda s: reported_state(s, "a") == reported_state(s, "b") == S.RUNNING)
     await agent.leave()
     assert executor.containers == {}
     assert session.cancelled
@@ -461,7 +451,7 @@ async def test_removed_node_stops_its_tasks_and_keeps_their_containers(cluster, 
     start_agent()
     session = await open_session(cluster)
     session.complete(make_task("db"))
-    await session.until(lambda s: state(s, "db") == S.RUNNING)
+    await session.until(lambda s: reported_state(s, "db") == S.RUNNING)
     cluster.managers["m1:2377"].refusal = Removed("n1")
     session.fail(Unavailable("connection lost"))
     await asyncio.sleep(LONGEST_PAUSE + 1)

@@ -1,25 +1,15 @@
 """When a node reports that its engine or its disk hangs."""
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
 
 from core.model.status import ReportCode
-from tests.unit.worker.test_agent import open_session
+from tests.unit.worker.agents import open_session, watching
 from worker.disks import writes
-from worker.hangs import Check, HangWatch, engine_check
+from worker.hangs import HangWatch, engine_check
 from worker.task_errors import TemporaryError
-
-
-@asynccontextmanager
-async def watching(watch: HangWatch, check: Check) -> AsyncIterator[None]:
-    async with asyncio.TaskGroup() as group:
-        running = group.create_task(watch.run(lambda: [check]))
-        yield
-        running.cancel()
 
 
 @pytest.mark.parametrize("is_killed", [False, True])

@@ -11,7 +11,7 @@ import pytest
 from core.clock import SECOND
 from core.model import ContainerSpec, Overload, ResourceRequirements, Resources, RunOptions, Shortage, Task, TaskSpec
 from core.model.status import CPU
-from tests.unit.worker.test_agent import open_session
+from tests.unit.worker.agents import open_session
 from worker.usage import overloads
 from worker.usage.counters import Counters
 from worker.usage.overloads import Overloads

@@ -10,7 +10,7 @@ from core.linux.filesystems import Space, Usage
 from core.linux.memory import Memory
 from core.model import Shortage, TaskState
 from tests.support.data.tasks import make_task
-from tests.unit.worker.test_agent import open_session, state
+from tests.unit.worker.agents import open_session, reported_state
 from worker import pressure
 from worker.node_watch import PERIOD
 from worker.pressure import HOLD_SECONDS, Pressure
@@ -105,14 +105,14 @@ async def test_failure_reports_a_new_shortage_at_once_and_the_node_registers_onl
     start_agent(shortages=lambda: tuple(shortages))
     session = await open_session(cluster)
     session.complete(make_task())
-    await session.until(lambda s: state(s) == TaskState.RUNNING)
+    await session.until(lambda s: reported_state(s) == TaskState.RUNNING)
     shortages.append(Shortage.DISK)
     executor.exit("task-1", 1)
     async with asyncio.timeout(PERIOD / 2):
         again = await open_session(cluster)
     assert again.received[0].register.description.shortages == ["disk"]
     again.complete(make_task())
-    await again.until(lambda s: state(s) == TaskState.FAILED)
+    await again.until(lambda s: reported_state(s) == TaskState.FAILED)
     assert again.statuses()["task-1"].shortage == "disk"
     await asyncio.sleep(10 * PERIOD)
     assert not again.cancelled

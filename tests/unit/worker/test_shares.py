@@ -12,7 +12,7 @@ import pytest
 
 from core.linux import filesystems
 from core.model.status import ReportCode
-from tests.unit.worker.test_hangs import watching
+from tests.unit.worker.agents import watching
 from worker.disks import shares
 from worker.engine.calls import EngineError, without_mount_options
 from worker.executor.controller import _slot

@@ -11,7 +11,7 @@ from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.output import compose_file
 from pyswarm.client.compose.services import service_body
 from pyswarm.client.compose.unsupported import check
-from tests.unit.client.compose.test_routes import WEB, loaded
+from tests.support.compose_files import WEB, loaded
 
 
 def canary_in(stack: Stack) -> Canary | None:

@@ -2,27 +2,8 @@
 
 import pytest
 
-from core.errors import InvalidArgument
 from pyswarm.client.compose.load import load
-from pyswarm.client.compose.networks import network_bodies
-from pyswarm.client.compose.objects import file_bodies
-from pyswarm.client.compose.services import service_body
-from pyswarm.client.compose.unsupported import check
-
-
-def convert(text: str) -> None:
-    stack = load(["-"], {}, text)
-    list(check(stack))
-    network_bodies(stack, "s")
-    file_bodies(stack, "s", "configs")
-    for name in stack.services:
-        service_body(stack, "s", name)
-
-
-def error_of(text: str) -> str:
-    with pytest.raises(InvalidArgument) as caught:
-        convert(text)
-    return caught.value.message
+from tests.support.compose_files import error_of
 
 
 @pytest.mark.parametrize(

@@ -10,6 +10,7 @@ from pyswarm.client.compose.document import MAX_LENGTH, StackError
 from pyswarm.client.compose.load import Stack, load
 from pyswarm.client.compose.objects import file_bodies
 from pyswarm.client.compose.services import service_body
+from tests.support.compose_files import write
 
 WEB = "services:\n  web:\n    image: x\n"
 PROJECT_MARKS = {"x-short-form": True, "x-project-path": True}
@@ -19,14 +20,6 @@ PROJECT_MARKS = {"x-short-form": True, "x-project-path": True}
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.chdir(tmp_path)
     return tmp_path
-
-
-def write(**files: str) -> None:
-    """Write files in the current folder. `__` in a name stands for a slash, and `_` for a dot."""
-    for name, text in files.items():
-        path = Path(name.replace("__", "/").replace("_", "."))
-        path.parent.mkdir(exist_ok=True)
-        path.write_text(text)
 
 
 def load_text(text: str, **environment: str) -> Stack:

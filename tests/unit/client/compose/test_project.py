@@ -6,7 +6,7 @@ import pytest
 
 from core.errors import InvalidArgument
 from pyswarm.client.compose.load import load
-from tests.unit.client.compose.test_load import write
+from tests.support.compose_files import write
 
 
 @pytest.fixture(autouse=True)

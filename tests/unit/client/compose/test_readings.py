@@ -11,7 +11,7 @@ from core.settings.task_template import FUNCTIONS
 from pyswarm.client.compose.load import Stack, load
 from pyswarm.client.compose.output import compose_file
 from pyswarm.client.compose.services import service_body
-from tests.unit.client.compose.test_load import write
+from tests.support.compose_files import write
 
 VERSIONS = {"docker": 'version: "3.8"\n', "compose": "\n"}
 AS_DOCKER = 'read as by `docker stack`, because {} has `version: "3..."`'

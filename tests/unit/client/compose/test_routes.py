@@ -7,20 +7,12 @@ import pytest
 from core.model.routes import Route
 from core.settings.routes import routes_of
 from pyswarm.client.compose.document import StackError
-from pyswarm.client.compose.load import Stack, load
+from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.objects import file_bodies
 from pyswarm.client.compose.output import compose_file
 from pyswarm.client.compose.services import service_body
 from pyswarm.client.compose.unsupported import check
-
-WEB = "services:\n  web:\n    image: nginx\n"
-
-
-def loaded(folder: Path, *texts: str, **environment: str) -> Stack:
-    paths = [folder / f"{number}.yml" for number in range(len(texts))]
-    for path, text in zip(paths, texts, strict=True):
-        path.write_text(text)
-    return load(list(map(str, paths)), environment, name="shop")
+from tests.support.compose_files import WEB, loaded
 
 
 def routes_in(stack: Stack) -> tuple[Route, ...]:

@@ -6,7 +6,7 @@ from core.settings.sidecars import FAMILY, Sidecar
 from pyswarm.client.compose.load import load
 from pyswarm.client.compose.services import service_body
 from pyswarm.client.compose.unsupported import check
-from tests.unit.client.compose.test_errors import error_of
+from tests.support.compose_files import error_of
 
 OTHERS = "services:\n  web: {image: x}\n  proxy: {image: x, network_mode: 'service:web'}\n"
 

@@ -6,7 +6,6 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-import aiohttp
 import pytest
 
 from core.clock import SECOND
@@ -20,6 +19,7 @@ from tests.support.data.tasks import make_task
 from tests.support.fakes.fake_node import FakeNode
 from tests.support.fakes.kernel_files import CONTAINER, PID, write_v2
 from tests.support.memory.route_world import SHOP, RouteWorld
+from tests.support.metrics import observed, scrape, shown
 from tests.support.ports import free_port
 from worker.usage.meter import Meter
 from worker.usage.reader import CounterReader
@@ -34,31 +34,6 @@ CADVISOR = """
     container_spec_memory_limit_bytes container_start_time_seconds machine_cpu_cores machine_memory_bytes
 """
 INFO = f'swarm_node_info{{node_name="{socket.gethostname()}"}}'
-
-
-def observed(**more: Any) -> Any:
-    """Return a connected worker without tasks, but with the attributes `more`."""
-    return SimpleNamespace(
-        **{"manager": None, "connected": True, "early_ends": {}, "kills": {}, "repairs": {}, "meter": None}
-        | {"evictions": {}, "blocked_peers": 0, "disks": {}, **more}
-    )
-
-
-async def shown(node: Any) -> dict[str, float]:
-    """Return the name and the value of each `swarm_` metric."""
-    pairs = (line.rsplit(" ", 1) for line in await scrape(node) if line.startswith("swarm_"))
-    return {name: float(value) for name, value in pairs}
-
-
-async def scrape(node: Any) -> list[str]:
-    address = f"127.0.0.1:{free_port()}"
-    server = MetricsServer(address, node)
-    await server.start()
-    try:
-        async with aiohttp.ClientSession() as client, client.get(f"http://{address}/metrics") as response:
-            return (await response.text()).splitlines()
-    finally:
-        await server.stop()
 
 
 async def test_worker_exports_whether_it_is_connected_and_how_many_tasks_ended_early() -> None:

@@ -8,7 +8,7 @@ from core.ids import is_id
 from core.model import Cluster, Network, Node, NodeDescription, NodeStatus, Subnet
 from manager.allocator import Allocator
 from tests.support.memory.stage import Stage
-from tests.unit.manager.allocator.test_networks import INGRESS, network, put, service, subnets, virtual_ips
+from tests.unit.manager.allocator.networks import INGRESS, network, put, service, subnets, virtual_ips
 
 
 def host(node_id: str, *needed: str, routes: tuple[str, ...] = (), addr: str = "") -> Node:

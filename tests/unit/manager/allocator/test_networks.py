@@ -5,7 +5,6 @@ from dataclasses import replace
 from core.model import (
     Cluster,
     EndpointMode,
-    EndpointSpec,
     Meta,
     Network,
     NetworkReference,
@@ -14,7 +13,6 @@ from core.model import (
     NodeDescription,
     NodeState,
     NodeStatus,
-    PortConfig,
     Service,
     ServiceSpec,
     Subnet,
@@ -25,30 +23,14 @@ from core.model import (
 )
 from manager.allocator import Allocator
 from tests.support.memory.stage import Stage
+from tests.unit.manager.allocator.networks import INGRESS, network, put, service, subnets, virtual_ips
 
-INGRESS = Network(id="ingress", spec=NetworkSpec(name="ingress", ingress=True))
 SMALL = Subnet("192.168.7.0/29")
 """A subnet with five addresses for services and tasks: 192.168.7.2 to 192.168.7.6."""
 
 
-def network(network_id: str, *subnets: Subnet) -> Network:
-    return Network(id=network_id, spec=NetworkSpec(name=network_id, subnets=subnets))
-
-
-def service(service_id: str, *networks: str, mode: EndpointMode = EndpointMode.VIP, ports: int = 0) -> Service:
-    task = TaskSpec(networks=tuple(map(NetworkReference, networks)))
-    endpoint = EndpointSpec(mode, tuple(PortConfig(target_port=80 + number) for number in range(ports)))
-    return Service(id=service_id, spec=ServiceSpec(name=service_id, task=task, endpoint=endpoint))
-
-
 def tasks(owner: Service, *task_ids: str) -> list[Task]:
     return [Task(id=task_id, service_id=owner.id, spec=owner.spec.task) for task_id in task_ids]
-
-
-def put(stage: Stage, *items: Cluster | Node | Network | Service | Task) -> None:
-    for item in items:
-        stage.put(item)
-    stage.run()
 
 
 def update(stage: Stage, new: Service) -> None:
@@ -62,18 +44,8 @@ def end(stage: Stage, *task_ids: str) -> None:
     stage.run()
 
 
-def subnets(stage: Stage, network_id: str) -> list[str]:
-    found = stage.tx.network(network_id)
-    assert found is not None
-    return [subnet.subnet for subnet in found.subnets]
-
-
 def addresses(stage: Stage, task_id: str) -> list[str]:
     return [item.address for item in stage.task(task_id).addresses]
-
-
-def virtual_ips(stage: Stage, service_id: str) -> dict[str, str]:
-    return {item.network_id: item.address for item in stage.service(service_id).endpoint.virtual_ips}
 
 
 def change_leader(stage: Stage) -> Stage:

@@ -5,26 +5,18 @@ from dataclasses import replace
 import pytest
 
 from core.errors import FailedPrecondition
-from core.model import Availability, NodeSpec, Placement, Role, ServiceSpec, UpdateConfig
+from core.model import Availability, NodeSpec, Placement, Role, ServiceSpec
 from core.settings.hazards import HazardCode
 from manager.hazards.judge import hazards_of
 from manager.hazards.proposal import Proposal
-from tests.support.memory.releases import migration, server
+from tests.support.memory.quorums import NEEDED, Members, database
+from tests.support.memory.releases import migration
+from tests.support.memory.site_specs import on_workers, published_web, worker
 from tests.support.memory.small_cluster import SmallCluster
+from tests.support.memory.stalling import PROMOTED, Stalling, deployed
 from tests.support.memory.volume_cluster import VolumeCluster, using
-from tests.unit.manager.orchestrator.test_silent_nodes import Stalling, deployed, web
-from tests.unit.manager.workloads.test_quorum import NEEDED, Members, database
 
-PROMOTED = NodeSpec(role=Role.MANAGER)
 DRAINED = NodeSpec(availability=Availability.DRAIN)
-
-
-def on_workers(spec: ServiceSpec) -> ServiceSpec:
-    return replace(spec, task=replace(spec.task, placement=Placement(constraints=("node.role==worker",))))
-
-
-def worker(replicas: int = 1, image: str = "slow:3") -> ServiceSpec:
-    return server("web", image, replicas, update=UpdateConfig(parallelism=1))
 
 
 def codes(cluster: SmallCluster, proposal: Proposal) -> set[tuple[str, HazardCode]]:
@@ -38,7 +30,9 @@ def change_of(cluster: SmallCluster, node_id: str, spec: NodeSpec) -> Proposal:
 @pytest.mark.parametrize("is_safe", [True, False], ids=["safe", "swarm"])
 @pytest.mark.parametrize("has_other_node", [True, False], ids=["room", "no room"])
 @pytest.mark.parametrize("spec", [PROMOTED, DRAINED], ids=["promote", "drain"])
-@pytest.mark.parametrize("service", [web("slow:3"), worker(), worker(2)], ids=["start-first", "single", "two"])
+@pytest.mark.parametrize(
+    "service", [published_web("slow:3"), worker(), worker(2)], ids=["start-first", "single", "two"]
+)
 def test_warning_matches_the_outcome(service: ServiceSpec, spec: NodeSpec, has_other_node: bool, is_safe: bool):
     site = Stalling()
     site.change_node("node-0", spec=NodeSpec(), role=Role.WORKER)
@@ -65,7 +59,7 @@ def test_warning_matches_the_outcome(service: ServiceSpec, spec: NodeSpec, has_o
 
 
 def test_unrelated_label_has_no_warning():
-    site = deployed(on_workers(web()))
+    site = deployed(on_workers(published_web()))
     assert not codes(site, change_of(site, site.only("web").node_id, NodeSpec(labels={"rack": "1"})))
 
 
@@ -92,7 +86,7 @@ def test_promotion_that_costs_a_quorum_is_refused():
 
 def test_drain_and_rebalance_say_that_a_migration_finishes():
     site = Stalling()
-    site.send(migration("m:60"), web(after="migrate"))
+    site.send(migration("m:60"), published_web(after="migrate"))
     site.run(5)
     for proposal in (change_of(site, site.only("migrate").node_id, DRAINED), Proposal(rebalanced=["migrate"])):
         assert codes(site, proposal) == {("migrate", HazardCode.LEFT_OVER)}
@@ -104,4 +98,4 @@ def test_rebalance_warns_only_of_a_single_stop_first_task():
     assert codes(site, proposal) == {("web", HazardCode.RESTARTED)}
     assert not codes(site, replace(proposal, starts_first=True))
     assert not codes(deployed(worker(2)), proposal)
-    assert not codes(deployed(web()), proposal)
+    assert not codes(deployed(published_web()), proposal)

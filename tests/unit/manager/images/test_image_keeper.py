@@ -22,7 +22,6 @@ from core.model import (
     NodeState,
     Placement,
     Platform,
-    Role,
     RouterSpec,
     TaskState,
 )
@@ -37,48 +36,9 @@ from manager.images.usage import users_by_image
 from manager.routing.settings import change_router
 from manager.transactions.nodes import remove_node
 from pyswarm.daemon.metrics.images import image_metrics
-from tests.support.memory.small_cluster import SmallCluster, spec
-from tests.support.memory.stage import make_node
-from tests.support.memory.stored_images import image_spec, push_to, report_copies
+from tests.support.memory.stored_images import ImageCluster, image_spec, push_to
 
 CLEAN_UP = (MIN_AGE + 2 * CLEAN_UP_DELAY) / SECOND
-
-
-class Cluster(SmallCluster):
-    """Nodes whose names begin with `m` are managers. Images are pushed to the first node."""
-
-    def __init__(self, names: str) -> None:
-        super().__init__()
-        self.first = names.split()[0]
-        for name in names.split():
-            self.add(name)
-
-    def add(self, name: str, **fields) -> None:
-        role = Role.MANAGER if name.startswith("m") else Role.WORKER
-        self.put_node(replace(make_node(name, **fields), role=role))
-        self.settle()
-
-    def push(self, build: object = 1, name: str = "web", **fields) -> str:
-        self.wait(1)
-        image_id = self.write(lambda tx: push_to(tx, image_spec(name, build, **fields), self.first, self.now))
-        self.settle()
-        return image_id
-
-    def copied(self, image_id: str, *names: str, error: str = "") -> None:
-        self.write(lambda tx: report_copies(tx, image_id, *names, error=error))
-        self.settle()
-
-    def image(self, image_id: str) -> Image:
-        return self.store.get(Image, image_id)
-
-    def holders(self, image_id: str) -> str:
-        return " ".join(sorted(holder.node_id for holder in self.image(image_id).holders))
-
-    def using(self, image_id: str, **fields):
-        return spec(image=reference_of(self.image(image_id).spec), **fields)
-
-    def stored(self) -> set[str]:
-        return {image.id for image in self.store.all(Image)}
 
 
 @pytest.mark.parametrize(
@@ -86,19 +46,19 @@ class Cluster(SmallCluster):
     [("m1", "m1"), ("m1 a b c", "a b m1"), ("m3 a m1 m2 m4", "m1 m2 m3"), ("m1 a b m2", "a m1 m2")],
 )
 def test_holders_are_managers_first(nodes, holders):
-    cluster = Cluster(nodes)
+    cluster = ImageCluster(nodes)
     assert cluster.holders(cluster.push()) == holders
 
 
 def test_holders_of_an_earlier_build_are_preferred():
-    cluster = Cluster("m1 x y")
+    cluster = ImageCluster("m1 x y")
     cluster.copied(cluster.push(1))
     cluster.add("a")
     assert cluster.holders(cluster.push(2)) == "m1 x y"
 
 
 def test_old_down_and_drained_workers_are_avoided():
-    cluster = Cluster("m1 a y z")
+    cluster = ImageCluster("m1 a y z")
     cluster.put_node(replace(cluster.node("a"), description=replace(cluster.node("a").description, level=4)))
     cluster.add("b", state=NodeState.DOWN)
     cluster.add("c", spec=NodeSpec(availability=Availability.DRAIN))
@@ -106,7 +66,7 @@ def test_old_down_and_drained_workers_are_avoided():
 
 
 def test_holders_are_added_only_after_the_first_copy():
-    cluster = Cluster("m1 a b")
+    cluster = ImageCluster("m1 a b")
     cluster.write(lambda tx: catalog.add_image(tx, "new", b"key", image_spec("web", 1), "m1", cluster.now))
     cluster.settle()
     assert cluster.holders("new") == "m1"
@@ -114,7 +74,7 @@ def test_holders_are_added_only_after_the_first_copy():
 
 @pytest.mark.parametrize("new_leader", [False, True])
 def test_joining_node_becomes_a_holder(new_leader):
-    cluster = Cluster("m1")
+    cluster = ImageCluster("m1")
     image = cluster.push()
     if new_leader:
         cluster.change_leader()
@@ -126,7 +86,7 @@ def test_joining_node_becomes_a_holder(new_leader):
 
 @pytest.mark.parametrize("failure", ["down", "full", "removed"])
 def test_holder_is_replaced(failure):
-    cluster = Cluster("m1 m2 m3 a")
+    cluster = ImageCluster("m1 m2 m3 a")
     cluster.copied(image := cluster.push())
     if failure == "down":
         cluster.set_state("m2", NodeState.DOWN)
@@ -142,7 +102,7 @@ def test_holder_is_replaced(failure):
 
 
 def test_last_holder_stays_while_it_is_down():
-    cluster = Cluster("m1")
+    cluster = ImageCluster("m1")
     image = cluster.push()
     cluster.set_state("m1", NodeState.DOWN)
     cluster.add("a")
@@ -152,7 +112,7 @@ def test_last_holder_stays_while_it_is_down():
 
 
 def test_failing_holders_do_not_spread_over_the_cluster():
-    cluster = Cluster("m1 " + " ".join(f"w{number}" for number in range(30)))
+    cluster = ImageCluster("m1 " + " ".join(f"w{number}" for number in range(30)))
     image = cluster.push()
     for _ in range(10):
         cluster.copied(image, error="no route")
@@ -161,7 +121,7 @@ def test_failing_holders_do_not_spread_over_the_cluster():
 
 @pytest.mark.parametrize("new_leader", [False, True])
 def test_silent_holders_are_replaced_after_a_time_that_grows_with_the_size(new_leader):
-    cluster = Cluster("m1 m2 m3 a b")
+    cluster = ImageCluster("m1 m2 m3 a b")
     image = cluster.push()  # 201 MiB, so the limit is 165 s
     cluster.wait(160)
     if new_leader:
@@ -173,7 +133,7 @@ def test_silent_holders_are_replaced_after_a_time_that_grows_with_the_size(new_l
 
 
 def test_slow_holders_keep_their_orders_and_get_only_one_replacement_each():
-    cluster = Cluster("m1 m2 m3 a b c d e")
+    cluster = ImageCluster("m1 m2 m3 a b c d e")
     first = cluster.image(image := cluster.push()).holders
     cluster.wait(CLEAN_UP)
     assert (cluster.holders(image), cluster.image(image).holders[:3]) == ("a b m1 m2 m3", first)
@@ -182,7 +142,7 @@ def test_slow_holders_keep_their_orders_and_get_only_one_replacement_each():
 
 
 def test_joining_node_replaces_a_late_holder():
-    cluster = Cluster("m1 m2 m3")
+    cluster = ImageCluster("m1 m2 m3")
     cluster.copied(image := cluster.push(), "m2")
     cluster.wait(600)
     cluster.add("a")
@@ -194,7 +154,7 @@ def test_last_holder_of_a_needed_image_is_removed_only_by_force(use):
     def remove(name: str, force: bool = False) -> None:
         cluster.write(lambda tx: remove_node(tx, name, force, (), cluster.now))
 
-    cluster = Cluster("a b c")
+    cluster = ImageCluster("a b c")
     cluster.copied(image := cluster.push(labels={PROJECT_PATH: "./html"} if use == "files" else None), "b")
     if use == "service":
         cluster.create(cluster.using(image))
@@ -211,14 +171,14 @@ def test_last_holder_of_a_needed_image_is_removed_only_by_force(use):
 
 
 def test_status_for_an_earlier_order_is_ignored():
-    cluster = Cluster("m1 a")
+    cluster = ImageCluster("m1 a")
     before = cluster.image(cluster.push())
     cluster.write(lambda tx: record_status(tx, "a", ImageStatus(before.id, before.holders[1].since - 1, True)))
     assert cluster.image(before.id) == before
 
 
 def test_many_large_images_are_repaired_in_entries_that_fit_the_log():
-    cluster = Cluster("m1")
+    cluster = ImageCluster("m1")
     blobs = tuple(Blob(f"sha256:{number:064x}", 1) for number in range(MAX_BLOBS))
     for build in range(40):
         large = replace(image_spec(f"web{build}", build), blobs=blobs)
@@ -231,7 +191,7 @@ def test_many_large_images_are_repaired_in_entries_that_fit_the_log():
 
 def test_number_of_images_is_limited(monkeypatch):
     monkeypatch.setattr(catalog, "MAX_IMAGES", 1)
-    cluster = Cluster("m1")
+    cluster = ImageCluster("m1")
     assert cluster.push(1) == cluster.push(1)
     with pytest.raises(ResourceExhausted, match="pyswarm image prune"):
         cluster.push(2)
@@ -241,7 +201,7 @@ def test_number_of_images_is_limited(monkeypatch):
 
 
 def test_clean_up_keeps_new_uploads_and_then_five_builds_of_each_name():
-    cluster = Cluster("m1")
+    cluster = ImageCluster("m1")
     other, builds = cluster.push(0, "db"), [cluster.push(build) for build in range(8)]
     cluster.push(0)  # an old build becomes the newest
     cluster.wait(MIN_AGE / SECOND - 60)
@@ -251,7 +211,7 @@ def test_clean_up_keeps_new_uploads_and_then_five_builds_of_each_name():
 
 
 def test_clean_up_keeps_no_unused_project_files_and_no_unfinished_push():
-    cluster = Cluster("m1")
+    cluster = ImageCluster("m1")
     cluster.push(labels={PROJECT_PATH: "./html"})
     cluster.write(lambda tx: catalog.add_image(tx, "new", b"key", image_spec("db", 2), "m1", cluster.now))
     cluster.wait(MIN_AGE / SECOND - 60)
@@ -261,7 +221,7 @@ def test_clean_up_keeps_no_unused_project_files_and_no_unfinished_push():
 
 
 def test_clean_up_keeps_what_specs_tasks_and_the_rollback_of_a_stack_use():
-    cluster = Cluster("m1")
+    cluster = ImageCluster("m1")
     recorded, running, _, previous, current = images = [cluster.push(build) for build in range(5)]
     service = cluster.create(cluster.using(running))
     cluster.run_agents()
@@ -287,7 +247,7 @@ def test_clean_up_keeps_what_specs_tasks_and_the_rollback_of_a_stack_use():
 
 
 def test_clean_up_runs_again_after_the_last_user_is_gone():
-    cluster = Cluster("m1")
+    cluster = ImageCluster("m1")
     service = cluster.create(cluster.using(cluster.push(labels={PROJECT_PATH: "."})))
     cluster.wait(3 * CLEAN_UP)
     cluster.remove_service(service.id)
@@ -311,7 +271,7 @@ def test_clean_up_runs_again_after_the_last_user_is_gone():
     ],
 )
 def test_tasks_get_only_new_nodes_with_the_platform_of_the_image(image, placement, nodes):
-    cluster = Cluster("m1 old")
+    cluster = ImageCluster("m1 old")
     cluster.put_node(replace(cluster.node("old"), description=replace(cluster.node("old").description, level=4)))
     cluster.add("pi", platform=Platform("armv7l", "linux"))
     cluster.add("graviton", platform=Platform("aarch64", "linux"))
@@ -331,7 +291,7 @@ def test_tasks_get_only_new_nodes_with_the_platform_of_the_image(image, placemen
     ],
 )
 def test_missing_copies_are_a_finding(down, state, severity):
-    cluster = Cluster("m1 m2 m3 w")
+    cluster = ImageCluster("m1 m2 m3 w")
     cluster.copied(image := cluster.push())
     for name in down.split():
         cluster.set_state(name, NodeState.DOWN)
@@ -344,7 +304,7 @@ def test_missing_copies_are_a_finding(down, state, severity):
 
 
 def test_metrics_have_one_sample_for_each_name():
-    cluster = Cluster("m1 a")
+    cluster = ImageCluster("m1 a")
     cluster.copied(cluster.push(1))
     cluster.push(2)
     samples = [sample for metric in image_metrics(cluster.store) for sample in metric.samples]
@@ -361,7 +321,7 @@ def test_image_of_the_dns_job_is_in_use_between_renewals(suffix, follows_tag):
     def push(build: int) -> str:
         return cluster.write(lambda tx: push_to(tx, image_spec("dns-job", build), "m1", cluster.now, "latest"))
 
-    cluster = Cluster("m1")
+    cluster = ImageCluster("m1")
     first = push(1)
     name = "pyswarm.invalid/dns-job" + suffix.format(digest=cluster.image(first).spec.digest)
     cluster.write(lambda tx: change_router(tx, spec=RouterSpec(acme=AcmeSettings(dns_image=name))))

@@ -9,7 +9,8 @@ from core.model import Availability, NodeSpec, Placement, TaskState, UpdateOrder
 from manager.hazards.nodes import of_drain
 from manager.rules.clients import drain_timeout_of
 from tests.support.memory.releases import migration, server
-from tests.unit.manager.orchestrator.test_silent_nodes import STOP_FIRST, Stalling, always_served, deployed, web
+from tests.support.memory.site_specs import STOP_FIRST, published_web
+from tests.support.memory.stalling import Stalling, always_served, deployed
 
 DRAINED = NodeSpec(availability=Availability.DRAIN)
 IN_ZONE = NodeSpec(labels={"zone": "a"})
@@ -19,7 +20,7 @@ def in_zone(image: str, **fields) -> Stalling:
     site = Stalling()
     for node in list(site.store.nodes()):
         site.change_node(node.id, spec=IN_ZONE)
-    spec = web(image, **fields)
+    spec = published_web(image, **fields)
     site.deploy(replace(spec, task=replace(spec.task, placement=Placement(constraints=("node.labels.zone==a",)))))
     site.seen.clear()
     return site
@@ -44,7 +45,7 @@ def test_start_first_task_stops_when_its_replacement_runs(spec: NodeSpec, change
 
 
 def test_task_stays_if_the_drain_is_undone():
-    site = deployed(web("slow:15"))
+    site = deployed(published_web("slow:15"))
     old = site.only("web")
     site.change_node(old.node_id, spec=DRAINED)
     site.run(2)
@@ -54,7 +55,7 @@ def test_task_stays_if_the_drain_is_undone():
 
 
 def test_task_stays_while_its_replacements_fail():
-    site = deployed(web("slow:15"))
+    site = deployed(published_web("slow:15"))
     old = site.only("web")
     site.change_node(old.node_id, spec=DRAINED)
     for _ in range(4):
@@ -65,7 +66,7 @@ def test_task_stays_while_its_replacements_fail():
 
 
 def test_drain_stops_a_task_for_which_no_node_is_left():
-    site = deployed(web())
+    site = deployed(published_web())
     old = site.only("web")
     (other,) = {node.id for node in site.store.nodes()} - {old.node_id}
     assert not list(of_drain(site.store, site.node(old.node_id)))
@@ -78,14 +79,14 @@ def test_drain_stops_a_task_for_which_no_node_is_left():
 
 
 def test_drain_warns_if_the_other_nodes_are_full():
-    spec = web(replicas=2)
+    spec = published_web(replicas=2)
     site = deployed(replace(spec, task=replace(spec.task, placement=Placement(max_replicas=1))))
     (hazard,) = of_drain(site.store, site.node(site.task(site.wanted("web")[0]).node_id))
     assert hazard.message == "no other node can take the tasks of web, so they stop"
 
 
 def test_drain_waits_for_a_silent_node_that_could_take_the_task():
-    site = deployed(web())
+    site = deployed(published_web())
     old = site.only("web")
     (other,) = {node.id for node in site.store.nodes()} - {old.node_id}
     site.stall(other)
@@ -113,8 +114,8 @@ def test_stop_first_task_stops_between_the_preparation_and_the_start_of_its_repl
 
 
 def test_migration_finishes_on_a_drained_node():
-    site = deployed(migration("m:1", retries=True), web(after="migrate"))
-    site.send(migration("m:30", retries=True), web("web:2", after="migrate"))
+    site = deployed(migration("m:1", retries=True), published_web(after="migrate"))
+    site.send(migration("m:30", retries=True), published_web("web:2", after="migrate"))
     site.run(5)
     site.change_node(site.only("migrate").node_id, spec=DRAINED)
     assert "the drain waits for the end of task migrate.1" in site.findings("migrate")
@@ -124,6 +125,6 @@ def test_migration_finishes_on_a_drained_node():
 
 
 def test_rebalance_starts_first_if_updates_do():
-    site = deployed(web(replicas=2), server("worker", "w:1", 2, update=STOP_FIRST))
+    site = deployed(published_web(replicas=2), server("worker", "w:1", 2, update=STOP_FIRST))
     for name, order in (("web", UpdateOrder.START_FIRST), ("worker", UpdateOrder.STOP_FIRST)):
         assert site.rebalance(site.named(name).id, 1, UpdateOrder.STOP_FIRST).rebalance.order is order

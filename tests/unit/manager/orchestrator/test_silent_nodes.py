@@ -15,16 +15,14 @@ from core.model import (
     Placement,
     RestartCondition,
     RestartPolicy,
-    Role,
     ServiceMode,
     Task,
     TaskState,
-    UpdateConfig,
 )
 from core.settings.releases import Cause, State
 from core.settings.volumes import HOMES
+from manager.control.validation.cluster import validate_cluster_spec
 from manager.diagnosis import of_service
-from manager.dispatcher.nodes import Machine, register
 from manager.hazards.nodes import of_drain
 from manager.rules.last_servers import last_servers, may_need
 from manager.rules.nodes import is_silent
@@ -32,75 +30,16 @@ from manager.transactions.nodes import remove_node
 from manager.validation.cluster import validate_cluster_spec
 from tests.support.memory.clock_steps import step_clock
 from tests.support.memory.releases import migration, release_of, server
-from tests.support.memory.site import Site, app
-from tests.support.memory.small_cluster import SmallCluster
+from tests.support.memory.site import app
+from tests.support.memory.site_specs import STOP_FIRST, published_web
+from tests.support.memory.stalling import Stalling, always_served, deployed
 from tests.support.memory.volume_cluster import mount, using
 
-STOP_FIRST = UpdateConfig()
 DAY = 24 * 3600
 
 
-class Stalling(Site):
-    def change_node(self, node_id: str, **fields) -> None:
-        """Change the node. Unlike in `Site`, tasks change their states only in `run`."""
-        SmallCluster.change_node(self, node_id, **fields)
-
-    def stall(self, node_id: str) -> None:
-        """Freeze the states of the node's tasks, and mark the node as down."""
-        self.keeps_running |= {task.id for task in self.store.tasks_of_node(node_id)}
-        self.miss_heartbeats(node_id)
-
-    def resume(self, node_id: str) -> None:
-        self.keeps_running.clear()
-        self.reconnect(node_id)
-
-    def report_engine(self, node_id: str, error: str) -> None:
-        """Register the node as its agent does when the engine fails or, with an empty error, responds again."""
-        node = self.node(node_id)
-        description = replace(node.description, engine_error=error)
-        self.write(lambda tx: register(tx, node_id, description, Machine(addr=node.status.addr), self.now))
-        self.settle()
-
-    def only(self, name: str) -> Task:
-        (task,) = (task for task in self.tasks(self.named(name).id) if task.status.state <= TaskState.RUNNING)
-        return task
-
-    def wanted(self, name: str) -> list[str]:
-        tasks = self.tasks(self.named(name).id)
-        return [task.id for task in tasks if task.desired_state < TaskState.SHUTDOWN]
-
-    def findings(self, name: str) -> str:
-        return "\n".join(
-            f"{item.message}; {item.advice}" for item in of_service(self.store, self.named(name), self.now)
-        )
-
-    def follow_advice(self, name: str) -> None:
-        """Remove the node that the service's finding names, without `--force`."""
-        (finding,) = (item for item in of_service(self.store, self.named(name), self.now) if item.command)
-        node_id = finding.command.removeprefix("pyswarm node rm ")
-        if "demote it" in finding.remedy:
-            self.change_node(node_id, spec=NodeSpec(role=Role.WORKER), role=Role.WORKER)
-        self.write(lambda tx: remove_node(tx, node_id, False, (), self.now))
-        self.run(15)
-
-
-def web(image: str = "web:1", replicas: int = 1, **fields):
-    return app("web", image, replicas, host="shop.test", port=8080, **fields)
-
-
-def deployed(*specs) -> Stalling:
-    site = Stalling()
-    assert site.deploy(*specs).state == State.SUCCEEDED
-    site.seen.clear()
-    return site
-
-
-def always_served(site: Site) -> bool:
-    return all(of_route and of_port for of_route, of_port in site.seen)
-
-
 def test_clients_go_to_other_replicas_and_the_tasks_stay_if_the_node_returns():
-    site = deployed(web(replicas=2))
+    site = deployed(published_web(replicas=2))
     before = site.wanted("web")
     node_id = site.task(before[0]).node_id
     site.stall(node_id)
@@ -116,7 +55,7 @@ def test_clients_go_to_other_replicas_and_the_tasks_stay_if_the_node_returns():
 
 def _with_node_refused_by_a_wrong_clock() -> tuple[Stalling, Task]:
     """Set the leader's clock 80 days ahead, so that the certificate of the task's node seems expired."""
-    site = deployed(web())
+    site = deployed(published_web())
     site.write(lambda tx: tx.change(tx.cluster, level=LEVEL))
     task = site.only("web")
     site.change_node(task.node_id, certificate_expires_at=site.now + 50 * DAY * SECOND)
@@ -143,7 +82,7 @@ def test_tasks_of_a_node_with_an_expired_certificate_are_replaced_once_the_clock
 
 
 def test_last_task_keeps_its_clients_until_its_replacement_runs_however_long_that_takes():
-    site = deployed(web("slow:40"))
+    site = deployed(published_web("slow:40"))
     old = site.only("web")
     site.stall(old.node_id)
     site.run(35)
@@ -157,7 +96,7 @@ def test_last_task_keeps_its_clients_until_its_replacement_runs_however_long_tha
 
 @pytest.mark.parametrize("seconds", [19, 25, 35])
 def test_last_task_is_served_whenever_its_engine_returns(seconds: int):
-    site = deployed(web("slow:30"))
+    site = deployed(published_web("slow:30"))
     node_id = site.only("web").node_id
     site.report_engine(node_id, "timeout")
     site.run(seconds)
@@ -168,7 +107,7 @@ def test_last_task_is_served_whenever_its_engine_returns(seconds: int):
 
 
 def test_replacement_stays_if_the_returned_node_has_lost_its_containers():
-    site = deployed(web())
+    site = deployed(published_web())
     old = site.only("web")
     site.stall(old.node_id)
     site.run(10)
@@ -182,7 +121,7 @@ def test_replacement_stays_if_the_returned_node_has_lost_its_containers():
 
 
 def test_failed_replacement_is_restarted_while_the_old_task_keeps_its_clients():
-    site = deployed(web("slow:8"))
+    site = deployed(published_web("slow:8"))
     old = site.only("web")
     site.stall(old.node_id)
     (first,) = set(site.wanted("web")) - {old.id}
@@ -194,7 +133,7 @@ def test_failed_replacement_is_restarted_while_the_old_task_keeps_its_clients():
 
 @pytest.mark.parametrize(("setting", "seconds"), [(None, 20), (45 * SECOND, 45)])
 def test_single_stop_first_task_waits_for_the_grace_period(setting: int | None, seconds: int):
-    site = deployed(web(update=STOP_FIRST, labels={"pyswarm.update.switch": "false"}))
+    site = deployed(published_web(update=STOP_FIRST, labels={"pyswarm.update.switch": "false"}))
     site.write(lambda tx: tx.change(tx.cluster, spec=replace(tx.cluster.spec, node_grace_period=setting)))
     old = site.only("web")
     site.stall(old.node_id)
@@ -247,8 +186,8 @@ def test_task_that_no_node_can_take_over_waits_five_minutes(mode: ServiceMode):
 
 
 def migrating(is_job: bool) -> tuple[Stalling, Task]:
-    site = deployed(migration("m:1", retries=True, is_job=is_job), web(after="migrate"))
-    site.send(migration("m:30", retries=True, is_job=is_job), web("web:2", after="migrate"))
+    site = deployed(migration("m:1", retries=True, is_job=is_job), published_web(after="migrate"))
+    site.send(migration("m:30", retries=True, is_job=is_job), published_web("web:2", after="migrate"))
     site.run(5)
     task = site.only("migrate")
     site.stall(task.node_id)
@@ -288,8 +227,8 @@ def test_advice_ends_the_wait_of_a_migration(is_job: bool):
 
 
 def test_errors_during_a_silence_prolong_the_watch_and_revert_nothing():
-    site = deployed(web())
-    site.send(web("web:2"))
+    site = deployed(published_web())
+    site.send(published_web("web:2"))
     site.run(5)
     (other,) = {node.id for node in site.store.nodes()} - {site.live(site.named("web").id)[-1].node_id}
     site.stall(other)
@@ -307,8 +246,8 @@ def test_errors_during_a_silence_prolong_the_watch_and_revert_nothing():
 @pytest.mark.parametrize(("has_database", "state"), [(False, State.REVERTED), (True, State.SUCCEEDED)])
 def test_silent_node_excuses_errors_everywhere_only_if_no_other_can_do_its_work(has_database: bool, state: State):
     database = app("db", "db:1")
-    site = deployed(web(replicas=2), database)
-    site.send(web("web:2", replicas=2), database)
+    site = deployed(published_web(replicas=2), database)
+    site.send(published_web("web:2", replicas=2), database)
     site.run(5)
     (node,) = (node for node in site.store.nodes() if (node.id == site.only("db").node_id) == has_database)
     site.stall(node.id)
@@ -319,8 +258,8 @@ def test_silent_node_excuses_errors_everywhere_only_if_no_other_can_do_its_work(
 
 
 def test_bad_release_does_not_pass_because_of_a_silence():
-    site = deployed(web())
-    site.send(web("web:2"))
+    site = deployed(published_web())
+    site.send(published_web("web:2"))
     site.run(2)
     (other,) = {node.id for node in site.store.nodes()} - {site.live(site.named("web").id)[-1].node_id}
     site.stall(other)
@@ -332,8 +271,8 @@ def test_bad_release_does_not_pass_because_of_a_silence():
 
 
 def test_bad_release_is_reverted_during_an_extended_grace_period():
-    site = deployed(web())
-    site.send(web("web:2"))
+    site = deployed(published_web())
+    site.send(published_web("web:2"))
     site.run(2)
     (other,) = {node.id for node in site.store.nodes()} - {site.live(site.named("web").id)[-1].node_id}
     database = using(mount(placement="pin"))
@@ -352,7 +291,7 @@ def test_bad_release_is_reverted_during_an_extended_grace_period():
 
 def test_new_task_waits_only_for_the_last_servers_that_it_may_need():
     database = app("db", "db:1", update=STOP_FIRST, labels={"pyswarm.update.switch": "false"})
-    site = deployed(database, web(replicas=2))
+    site = deployed(database, published_web(replicas=2))
     node_id = site.only("db").node_id
     site.stall(node_id)
     replacement = site.task(site.wanted("web")[-1])
@@ -364,7 +303,7 @@ def test_new_task_waits_only_for_the_last_servers_that_it_may_need():
 
 
 def test_cluster_with_managers_of_an_earlier_version_replaces_tasks_at_once():
-    site = deployed(web(update=STOP_FIRST))
+    site = deployed(published_web(update=STOP_FIRST))
     old = site.only("web")
     site.write(lambda tx: tx.change(tx.cluster, level=LEVEL_0_4))
     site.stall(old.node_id)
@@ -378,7 +317,7 @@ def test_grace_period_has_limits(period: int):
 
 
 def test_task_that_was_still_starting_stays_too():
-    site = deployed(web("slow:5"))
+    site = deployed(published_web("slow:5"))
     site.update(site.named("web").id, replace(site.named("web").spec, replicas=2))
     site.run(2)
     before = site.wanted("web")
@@ -390,7 +329,7 @@ def test_task_that_was_still_starting_stays_too():
 
 
 def test_task_that_never_gets_ready_after_a_stall_gives_way_to_its_replacement():
-    site = deployed(web("slow:5"))
+    site = deployed(published_web("slow:5"))
     site.update(site.named("web").id, replace(site.named("web").spec, replicas=2))
     site.run(2)
     stuck = site.task(site.wanted("web")[-1])
@@ -421,8 +360,8 @@ def test_stop_first_update_waits_until_a_silent_node_has_stopped_the_old_task():
 
 
 def test_watch_of_a_switch_goes_on_while_some_new_tasks_are_on_a_silent_node():
-    site = deployed(web(replicas=2))
-    site.send(web("web:2", 2))
+    site = deployed(published_web(replicas=2))
+    site.send(published_web("web:2", 2))
     site.run(12)
     node_id = site.task(site.wanted("web")[-1]).node_id
     began = site.named("web").trial.step_started_at
@@ -433,8 +372,8 @@ def test_watch_of_a_switch_goes_on_while_some_new_tasks_are_on_a_silent_node():
 
 
 def test_task_that_a_stall_has_made_fail_does_not_count_against_its_release():
-    site = deployed(web(labels={"pyswarm.update.switch": "false"}))
-    site.send(web("slow:3", labels={"pyswarm.update.switch": "false"}))
+    site = deployed(published_web(labels={"pyswarm.update.switch": "false"}))
+    site.send(published_web("slow:3", labels={"pyswarm.update.switch": "false"}))
     site.run(1)
     new = site.task(site.wanted("web")[-1])
     site.stall(new.node_id)
@@ -447,8 +386,8 @@ def test_task_that_a_stall_has_made_fail_does_not_count_against_its_release():
 
 
 def test_clients_stay_with_the_new_version_while_its_only_task_is_on_a_silent_node():
-    site = deployed(web())
-    site.send(web("slow:30"))
+    site = deployed(published_web())
+    site.send(published_web("slow:30"))
     site.run(35)
     site.stall(site.task(site.wanted("web")[-1]).node_id)
     site.run(19)
@@ -461,8 +400,8 @@ def test_clients_stay_with_the_new_version_while_its_only_task_is_on_a_silent_no
 
 def test_findings_do_not_call_a_revert_manually_requested():
     stop_first = {"update": STOP_FIRST, "labels": {"pyswarm.update.switch": "false"}}
-    site = deployed(web("slow:9", **stop_first))
-    site.send(web("web:2", **stop_first))
+    site = deployed(published_web("slow:9", **stop_first))
+    site.send(published_web("web:2", **stop_first))
     site.run(3)
     site.report(site.only("web").id, TaskState.FAILED)
     site.run(3)
@@ -470,10 +409,10 @@ def test_findings_do_not_call_a_revert_manually_requested():
 
 
 def test_old_version_on_another_node_does_not_stand_in_for_the_last_new_task():
-    site = deployed(web())
+    site = deployed(published_web())
     old = site.only("web")
     site.change_node(old.node_id, spec=NodeSpec(availability=Availability.PAUSE))
-    site.send(web("web:2"))
+    site.send(published_web("web:2"))
     site.run(5)
     new = site.task(site.wanted("web")[-1])
     assert new in last_servers(site.store, {new.node_id})

@@ -12,7 +12,8 @@ from manager.diagnosis import of_service
 from manager.state.store import slot_of
 from tests.support.memory.releases import server
 from tests.support.memory.site import app
-from tests.unit.manager.test_intersections import three_nodes, with_task
+from tests.support.memory.site_specs import with_task
+from tests.support.memory.stalling import three_nodes
 
 NEVER = RestartPolicy(RestartCondition.NONE)
 SAFE = {ready.START_PERIOD: "5m"}

@@ -17,7 +17,7 @@ from core.settings.stops import StopReason
 from manager.routing.holds import PlannedHold, planned_hold
 from tests.support.memory.router_world import SHOP, routed_service, router_task, routing_node, server_task
 from tests.support.memory.site import Site, app
-from tests.unit.manager.routing.test_router_state import WEB, World
+from tests.unit.manager.routing.router_feeds import WEB, World
 
 SERVED, HELD, REFUSED = "served", "held", "refused"
 NEXT = server_task(WEB, 2, state=TaskState.STARTING)

@@ -3,26 +3,9 @@
 The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
-from collections import Counter
-
 from core.model import NodeSpec
-from tests.support.memory.scheduling import Scheduling
+from tests.support.memory.scheduling import RACK, ZONE, Scheduling, by_label, put_nodes
 from tests.support.memory.stage import make_node
-
-ZONE, RACK = "node.labels.az", "node.labels.rack"
-
-
-def by_label(stage: Scheduling, service_id: str, *labels: str) -> Counter[tuple[str, ...]]:
-    found: Counter[tuple[str, ...]] = Counter()
-    for node_id, tasks in stage.where(service_id).items():
-        node = stage.tx.node(node_id)
-        found[tuple(node.spec.labels.get(label, "") for label in labels)] += tasks
-    return found
-
-
-def put_nodes(stage: Scheduling, count: int, memory: int = 8 << 30, **labels: str) -> None:
-    for _ in range(count):
-        stage.put(make_node(f"node{stage.writes()}", memory=memory, spec=NodeSpec(labels=labels)))
 
 
 def test_SCH_05_nodes_without_the_label_form_a_group():

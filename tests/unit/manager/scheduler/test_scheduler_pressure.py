@@ -6,7 +6,7 @@ import pytest
 
 from core.model import Shortage, TaskState
 from tests.support.memory.scheduling import Scheduling
-from tests.unit.manager.scheduler.test_scheduler_failures import cluster, fail, next_node
+from tests.unit.manager.scheduler.failures import cluster, fail, next_node
 
 
 def set_shortages(stage: Scheduling, node_id: str, *shortages: Shortage) -> None:

@@ -8,7 +8,8 @@ from core.model import Availability, NodeSpec
 from core.settings import ready
 from manager.rules.update_order import is_safe, starts_first
 from tests.support.memory.releases import SAFE_UPDATE, migration, server
-from tests.unit.manager.test_intersections import ONE_AT_A_TIME, three_nodes
+from tests.support.memory.site_specs import ONE_AT_A_TIME
+from tests.support.memory.stalling import three_nodes
 
 DEFAULTS = {ready.START_PERIOD: "5m"}
 

@@ -24,11 +24,11 @@ from core.settings.sidecars import SIDECAR_OF
 from core.settings.stops import StopReason
 from manager.stops.gate import why_must_stay
 from manager.stops.guards import Awaited
-from manager.transactions.networks import create_network
+from tests.support.memory.quorums import Members, database
 from tests.support.memory.releases import migration, request_for, server, submit
+from tests.support.memory.site_specs import ONE_AT_A_TIME, reserving, web, with_task
+from tests.support.memory.stalling import seconds_while, three_nodes
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
-from tests.unit.manager.test_intersections import ONE_AT_A_TIME, reserving, seconds_while, three_nodes, web, with_task
-from tests.unit.manager.workloads.test_quorum import Members, database
 
 DRAINED = NodeSpec(availability=Availability.DRAIN)
 

@@ -10,9 +10,8 @@ from core.model import VolumeJobKind as Job
 from core.settings.volumes import HOMES, RESTIC, RSYNC, BackupState
 from manager.storage.volumes.backup_checks import MOST_READERS
 from manager.storage.volumes.homes import backup_state
-from tests.support.memory.volume_cluster import VolumeCluster, mount, using
-from tests.unit.daemon.metrics.test_volumes import values
-from tests.unit.manager.storage.test_volume_copies import back_up
+from tests.support.memory.volume_cluster import VolumeCluster, back_up, mount, using
+from tests.support.metrics import volume_values
 
 MISSING = {"is_done": True, "error": "there is no repository"}
 ON_A = "lies in /backups/data on a, and no other node has read it"
@@ -52,12 +51,15 @@ def test_backup_that_no_other_node_finds_does_not_count_until_one_reads_it(clust
         assert readers(cluster) == [reader]
         cluster.respond(Job.CHECK_BACKUP, **MISSING)
     assert f"does not count: it {ON_A} (c: there is no repository)" in cluster.problems(cluster.db)
-    assert (values(cluster)["backup_unreadable"], values(cluster)["backup_data_timestamp_seconds"]) == (1, 0)
+    assert (volume_values(cluster)["backup_unreadable"], volume_values(cluster)["backup_data_timestamp_seconds"]) == (
+        1,
+        0,
+    )
     assert not readers(cluster)
     cluster.wait(31)
     cluster.respond(Job.CHECK_BACKUP)
     assert (state(cluster), cluster.problems(cluster.db), readers(cluster)) == (BackupState.READABLE, "", [])
-    assert values(cluster)["backup_data_timestamp_seconds"] == cluster.volume().backup.data_at / SECOND
+    assert volume_values(cluster)["backup_data_timestamp_seconds"] == cluster.volume().backup.data_at / SECOND
 
 
 def test_advice_on_a_lost_home_says_where_the_backup_lies_instead_of_advising_the_restore(cluster):

@@ -12,8 +12,7 @@ from manager.dispatcher.nodes import Machine, register
 from manager.server.recovery import recover, with_first_node
 from manager.storage.volumes import problems
 from tests.support.memory.stage import make_node
-from tests.support.memory.volume_cluster import VolumeCluster, mount, using
-from tests.unit.manager.storage.test_volume_copies import back_up
+from tests.support.memory.volume_cluster import VolumeCluster, back_up, mount, using
 from worker.volumes.snapshot_choice import choose_snapshot
 
 

@@ -29,10 +29,11 @@ from manager.hazards.judge import hazards_of
 from manager.hazards.proposal import Proposal
 from manager.storage.volumes import commands
 from manager.storage.volumes.unnamed_findings import of_left_data
+from tests.support.memory.explaining import risks
 from tests.support.memory.site import app
+from tests.support.memory.site_specs import ONE_AT_A_TIME, with_task
+from tests.support.memory.stalling import three_nodes
 from tests.support.memory.volume_cluster import mount
-from tests.unit.manager.test_intersections import ONE_AT_A_TIME, three_nodes, with_task
-from tests.unit.manager.test_risks import risks
 
 NO_ORDER = {"may_stop_first": ("web",)}
 CONTAINER_ID = "c" * 12

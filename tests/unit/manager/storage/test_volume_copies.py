@@ -8,7 +8,6 @@ from core.clock import SECOND
 from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 from core.model import (
     Availability,
-    BackupSnapshot,
     BackupTarget,
     BackupTargetSpec,
     CopyKind,
@@ -34,8 +33,7 @@ from manager.diagnosis.risks import risks_of
 from manager.releases.stopping import stop_services
 from manager.storage.volumes import commands, problems
 from manager.storage.volumes.orders import orders_for
-from manager.transactions import secrets_and_configs
-from tests.support.memory.volume_cluster import VolumeCluster, mount, using
+from tests.support.memory.volume_cluster import VolumeCluster, back_up, copy_to_standby, mount, using
 
 
 @pytest.fixture
@@ -122,11 +120,6 @@ def test_SCH_03_REP_07_drain_moves_the_volume_and_retries_with_a_pause(cluster, 
     cluster.finish_move()
     assert cluster.only_task(db).node_id not in ("", first, task.node_id)
     assert cluster.problems(db) == ""
-
-
-def back_up(cluster, snapshot_id="aaaa"):
-    snapshots = (*cluster.volume().snapshots, BackupSnapshot(snapshot_id, cluster.now, tag=cluster.volume().data_tag))
-    cluster.respond(Job.BACKUP, is_done=True, data_at=cluster.now, snapshots=snapshots)
 
 
 def test_backups_follow_their_schedule_and_failures_show(cluster):
@@ -244,15 +237,6 @@ def test_trial_restore_leaves_the_volume_alone(cluster):
     assert (cluster.only_task(db), cluster.only_task(trial).node_id) == (task, cluster.volume("trial").node_id)
     with pytest.raises(AlreadyExists):
         cluster.command(VolumeAction.RESTORE, new_name="trial")
-
-
-def copy_to_standby(cluster):
-    place = cluster.volume().standby.place
-    cluster.wait(1)
-    cluster.respond(Job.RECEIVE, is_ready=True)
-    cluster.report_volumes(place, copies=(VolumeCopy("data", "standby", CopyKind.STANDBY, at=cluster.now),))
-    cluster.respond(Job.SEND_STANDBY, is_done=True, data_at=cluster.now)
-    return place
 
 
 def test_standby_copy_is_promoted_by_hand(cluster):

@@ -10,16 +10,12 @@ from core.levels import LEVEL_0_4
 from core.model import (
     Availability,
     HealthCheck,
-    ManagerStatus,
     NodeSpec,
     NodeState,
-    NodeVolumes,
     Placement,
-    Reachability,
     Release,
     ServiceMode,
     ServiceSpec,
-    Task,
     TaskState,
     TransferStep,
     UpdateConfig,
@@ -32,8 +28,8 @@ from core.settings.labels import STACK
 from core.settings.quorum import LABEL
 from core.settings.releases import State
 from core.settings.volumes import BACKUP
-from manager.diagnosis import Code, Phase, Severity, of_service, status_of
-from manager.diagnosis.risks import risks_of
+from manager.control.releases.stopping import start_services, stop_services
+from manager.diagnosis import Code, Phase, Severity, status_of
 from manager.hazards.judge import hazards_of
 from manager.hazards.proposal import Proposal
 from manager.notifications.causes import problems_in
@@ -43,63 +39,12 @@ from manager.state.store.level import TooNew
 from manager.storage.volumes import commands
 from manager.transactions.nodes import update_node
 from pyswarm.daemon.metrics.cluster import LeaderCollector
+from tests.support.memory.quorums import NEEDED, Members, database
 from tests.support.memory.releases import release_of, request_for, server, submit
 from tests.support.memory.small_cluster import spec
-from tests.support.memory.stage import make_node
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 
 DRAINED = NodeSpec(availability=Availability.DRAIN)
-NEEDED = "db has a quorum of 2, but only 1 of its members would be available"
-
-
-def database(quorum: str = "2", replicas: int = 3, volume: str = "data-{{.Task.Slot}}", **settings) -> ServiceSpec:
-    made = using(replace(mount(volume, **settings), target="/data"), replicas=replicas)
-    return replace(made, labels={LABEL: quorum}, update=UpdateConfig(parallelism=0))
-
-
-class Members(VolumeCluster):
-    def __init__(self, wanted: ServiceSpec | None = None) -> None:
-        super().__init__()
-        self.add_target()
-        self.db = self.deploy(wanted or database())
-
-    def member(self, slot: int) -> Task:
-        return next(task for task in self.live(self.db.id) if task.slot == slot)
-
-    def set_health(self, slot: int, passes: bool) -> None:
-        task = self.member(slot)
-        self.report_status(task.node_id, task.id, replace(task.status, err="" if passes else "its check fails"))
-
-    def lose(self, slot: int) -> None:
-        self.set_state(self.member(slot).node_id, NodeState.DOWN)
-
-    def set_node(self, slot: int, wanted: NodeSpec, force: bool = False) -> None:
-        node = self.node(self.member(slot).node_id)
-        self.write(lambda tx: update_node(tx, node.id, node.meta.version, wanted, (), force))
-        self.settle()
-
-    def add_node(self) -> None:
-        description = replace(self.node("a").description, hostname="d")
-        self.put_node(replace(make_node("d"), description=description, volumes=NodeVolumes()))
-        self.settle()
-
-    def untouched(self) -> list[int]:
-        """Return the slots that still have their first task."""
-        live = self.live(self.db.id)
-        return sorted(task.slot for task in live if len(self.store.tasks_of_slot(self.db.id, task.slot)) == 1)
-
-    def findings(self) -> list:
-        return [item for item in of_service(self.store, self.service(self.db.id), self.now) if item.is_problem]
-
-    def risks(self, *codes: Code) -> list:
-        tx = self.store.transaction()
-        try:
-            return [item for item in risks_of(tx, MANAGERS, self.new_id, self.now) if item.code in codes]
-        finally:
-            tx.rollback()
-
-
-MANAGERS = [replace(make_node("manager"), manager=ManagerStatus(reachability=Reachability.REACHABLE))]
 
 
 @pytest.mark.parametrize(

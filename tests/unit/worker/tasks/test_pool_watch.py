@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from core.model import ContainerStatus, NetworkPeer, NetworkService, NetworkSettings, Task, TaskState, TaskStatus
-from tests.unit.worker.executor.test_open_requests import Pair
+from tests.support.servers.connected_pair import Pair
 from worker.network.state import KnownNetwork
 from worker.tasks import pools
 from worker.tasks.task_manager import TaskManager

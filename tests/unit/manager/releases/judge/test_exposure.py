@@ -14,7 +14,8 @@ from manager.releases.judge.release import Judge
 from manager.rules.releases import has_same_settings
 from tests.support.memory.releases import SAFE_UPDATE, migration, release_of, server
 from tests.support.memory.site import app
-from tests.unit.manager.test_intersections import ONE_AT_A_TIME, three_nodes, web, with_task
+from tests.support.memory.site_specs import ONE_AT_A_TIME, web, with_task
+from tests.support.memory.stalling import three_nodes
 
 OK, ERROR = RequestOutcome.SUCCESS, RequestOutcome.SERVER_ERROR
 BATCHES = {"labels": {updates.SWITCH: "false"}}

@@ -13,10 +13,9 @@ from manager.scheduler.memory import MemoryUse
 from manager.server import measuring
 from proto.streams_pb2 import StreamFrame
 from proto.usage_pb2 import NodeUsage, TaskUsage, UsageReport
-from tests.support.memory.releases import SAFE_UPDATE, release_of, request_for, submit
+from tests.support.memory.releases import SAFE_UPDATE, methods_of, plans_of, release_of, request_for, submit
 from tests.support.memory.site import Site, app
-from tests.unit.manager.releases.plan.test_update_plan import methods_of, plans_of
-from tests.unit.manager.test_intersections import three_nodes
+from tests.support.memory.stalling import three_nodes
 
 GIB = 1 << 30
 NODES = ("node-0", "node-1", "node-2")

@@ -11,7 +11,7 @@ from core.settings.releases import ORDER_KEY, Method, State
 from manager.releases.steps import cancel_release
 from tests.support.memory.releases import SAFE_UPDATE
 from tests.support.memory.site import PORT, Site, app
-from tests.unit.manager.test_intersections import ONE_AT_A_TIME
+from tests.support.memory.site_specs import ONE_AT_A_TIME
 
 
 def newest_task(site: Site) -> Task:

@@ -4,22 +4,15 @@ from dataclasses import replace
 
 import pytest
 
-from core.model import Availability, NodeSpec, Placement, Release, ServiceMode
+from core.model import Availability, NodeSpec, Placement, ServiceMode
 from core.model.releases import UpdatePlan
 from core.settings import updates
 from core.settings.releases import Method, State
 from core.settings.sidecars import SIDECAR_OF
-from tests.support.memory.releases import SAFE_UPDATE, migration, release_of, server
+from tests.support.memory.releases import SAFE_UPDATE, methods_of, migration, plans_of, release_of, server
 from tests.support.memory.site import app
-from tests.unit.manager.test_intersections import ONE_AT_A_TIME, reserving, seconds_while, three_nodes, web, with_task
-
-
-def plans_of(release: Release) -> dict[str, UpdatePlan]:
-    return {member.name: member.plan for member in release.services}
-
-
-def methods_of(release: Release) -> dict[str, str]:
-    return {name: plan.method for name, plan in plans_of(release).items() if plan}
+from tests.support.memory.site_specs import ONE_AT_A_TIME, reserving, web, with_task
+from tests.support.memory.stalling import seconds_while, three_nodes
 
 
 def second_release(stack, **options):

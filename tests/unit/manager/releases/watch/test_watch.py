@@ -10,50 +10,32 @@ from core.settings.releases import Cause, State
 from core.settings.routes import with_routes
 from tests.support.memory.releases import release_of
 from tests.support.memory.site import PORT, Site, app
+from tests.support.memory.visits import ERROR, HANG, OK, serve, visit, watched_web
 
-OK, ERROR, HANG = RequestOutcome.SUCCESS, RequestOutcome.SERVER_ERROR, RequestOutcome.NO_RESPONSE
 STOP_FIRST = {"update": UpdateConfig(monitor=20 * SECOND), "labels": {"pyswarm.update.switch": "false"}}
-
-
-def web(image: str, **fields):
-    return app("web", image, 3, host="shop.test", **fields)
 
 
 def visited(*others) -> Site:
     site = Site()
-    site.deploy(web("web:1"), *others)
+    site.deploy(watched_web("web:1"), *others)
     for _ in range(10):
         visit(site, {"GET /": [OK] * 4, "GET /orders": [OK]})
     return site
 
 
-def visit(site: Site, paths: dict, name: str = "web") -> None:
-    for path, outcomes in paths.items():
-        site.report_requests(site.named(name).id, outcomes, path)
-    site.run(1)
-
-
-def serve(site: Site, number: int, paths: dict) -> int:
-    """Repeat the requests until the watch has ended. Return the seconds."""
-    began = site.now
-    while (release := release_of(site, number)).state == State.RUNNING and not release.watch.is_over:
-        visit(site, paths)
-    return (site.now - began) // SECOND
-
-
 def test_good_release_stores_what_it_has_seen():
     site = visited()
-    site.send(web("web:2"))
+    site.send(watched_web("web:2"))
     site.run(2)
     visit(site, {"GET /": [OK] * 4, "GET /orders": [OK]})
     watch = site.finish(2).watch
     assert (watch.evidence, watch.is_prolonged) == (Evidence(requests=5, paths=2), False)
-    assert site.deploy(web("web:3")).watch.evidence == Evidence()
+    assert site.deploy(watched_web("web:3")).watch.evidence == Evidence()
 
 
 def test_broken_path_is_named_in_the_evidence_but_not_in_the_cause():
     site = visited()
-    site.send(web("web:2"))
+    site.send(watched_web("web:2"))
     site.run_until_change()
     serve(site, 2, {"GET /": [OK] * 40, "GET /orders": [ERROR]})
     release = site.finish(2)
@@ -65,10 +47,10 @@ def test_broken_path_is_named_in_the_evidence_but_not_in_the_cause():
 @pytest.mark.parametrize("before", [[app("db", "db:1", **STOP_FIRST)], []], ids=["restart", "first-start"])
 def test_outage_during_the_last_release_is_not_counted_as_usual(before):
     site = visited(*before)
-    site.send(web("web:1"), app("db", "db:2", **STOP_FIRST))
+    site.send(watched_web("web:1"), app("db", "db:2", **STOP_FIRST))
     visit(site, {"GET /": [ERROR] * 20})
     assert site.finish(2).state == State.SUCCEEDED
-    site.send(web("web:2"), app("db", "db:2", **STOP_FIRST))
+    site.send(watched_web("web:2"), app("db", "db:2", **STOP_FIRST))
     site.run_until_change()
     serve(site, 3, {"GET /": [ERROR] * 4})
     assert "and 0 of 50 before" in site.finish(3).cause.message
@@ -76,7 +58,7 @@ def test_outage_during_the_last_release_is_not_counted_as_usual(before):
 
 def test_watch_waits_for_a_path_that_hangs():
     site = visited()
-    site.send(web("web:2"))
+    site.send(watched_web("web:2"))
     serve(site, 2, {"GET /": [OK] * 4, "GET /orders": [HANG]})
     release = site.finish(2)
     assert (release.state, release.watch.is_prolonged) == (State.REVERTED, True)
@@ -85,7 +67,7 @@ def test_watch_waits_for_a_path_that_hangs():
 
 def test_doubt_does_not_make_a_release_miss_its_timeout():
     site = visited()
-    site.send(web("web:2"), timeout=50 * SECOND)
+    site.send(watched_web("web:2"), timeout=50 * SECOND)
     site.run(15)
     visit(site, {"GET /": [ERROR]})
     release = site.finish(2)
@@ -94,7 +76,7 @@ def test_doubt_does_not_make_a_release_miss_its_timeout():
 
 def test_accepted_errors_are_only_reported():
     site = visited()
-    site.send(web("web:2"), accepts_errors=True)
+    site.send(watched_web("web:2"), accepts_errors=True)
     assert serve(site, 2, {"GET /": [ERROR] * 4}) < 25
     release = site.finish(2)
     assert (release.state, release.watch.evidence.worse_paths) == (State.SUCCEEDED, 1)
@@ -102,7 +84,7 @@ def test_accepted_errors_are_only_reported():
 
 def test_small_route_is_judged_beside_a_busy_one():
     site = visited(app("blog", "blog:1", host="blog.test"))
-    site.send(web("web:2"), app("blog", "blog:2", host="blog.test"))
+    site.send(watched_web("web:2"), app("blog", "blog:2", host="blog.test"))
     while release_of(site, 2).state == State.RUNNING:
         site.report_requests(site.named("blog").id, [OK] * 50)
         visit(site, {"GET /": [ERROR]})
@@ -112,7 +94,7 @@ def test_small_route_is_judged_beside_a_busy_one():
 def test_errors_of_a_reverted_release_do_not_excuse_the_next():
     site = visited()
     for number, errors in ((2, 10), (3, 4)):
-        site.send(web(f"web:{number}"))
+        site.send(watched_web(f"web:{number}"))
         site.run_until_change()
         serve(site, number, {"GET /": [ERROR] * errors + [OK] * (10 - errors)})
         assert site.finish(number).state == State.REVERTED
@@ -131,7 +113,7 @@ def test_new_leader_allows_the_errors_of_a_page_that_was_always_broken():
     paths = {"GET /": [OK] * 6, "GET /legacy": [ERROR]}
     for _ in range(80):
         visit(site, paths)
-    site.send(web("web:2", update=UpdateConfig(monitor=90 * SECOND)))
+    site.send(watched_web("web:2", update=UpdateConfig(monitor=90 * SECOND)))
     site.run(3)
     site.change_leader()
     serve(site, 2, paths)

@@ -14,7 +14,7 @@ from manager.notifications.causes import problems_in
 from manager.notifications.texts import of_problem
 from tests.support.memory.releases import release_of, submit
 from tests.support.memory.site import Site
-from tests.unit.manager.releases.watch.test_watch import ERROR, OK, serve, visit, web
+from tests.support.memory.visits import ERROR, OK, serve, visit, watched_web
 
 MISSING = RequestOutcome.CLIENT_ERROR
 SCRIPT, PAGE = "GET /static/main.js", "GET /orders"
@@ -33,9 +33,9 @@ HARMLESS = {
 def released(paths: dict, **options) -> Site:
     """Return a site whose second release has got these responses, and has ended."""
     site = Site()
-    site.deploy(web("web:1"))
+    site.deploy(watched_web("web:1"))
     keep_visiting(site, WORKING, 10)
-    site.send(web("web:2"), **options)
+    site.send(watched_web("web:2"), **options)
     site.run_until_change()
     serve(site, 2, paths)
     site.finish(2)
@@ -105,13 +105,13 @@ def test_finding_outlasts_a_new_leader_a_restart_and_a_reverted_release():
     options = ReleaseOptions(is_safe=True, revert=Revert.DEFAULT, is_restart=True)
     submit(site, ReleaseRequest("shop", options))
     assert site.finish(3).state == State.SUCCEEDED
-    assert site.deploy(web("fails:1")).state == State.REVERTED
+    assert site.deploy(watched_web("fails:1")).state == State.REVERTED
     assert severities(site) == [Severity.WARNING]
 
 
 def test_later_release_ends_the_finding():
     site = released(WITHOUT_SCRIPTS)
-    site.deploy(web("web:3"))
+    site.deploy(watched_web("web:3"))
     assert not findings(site)
 
 

@@ -4,15 +4,13 @@ The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import aclosing, asynccontextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 
 import grpc
 import pytest
 
 from core.clock import SECOND
-from core.errors import InvalidArgument, Unavailable
+from core.errors import InvalidArgument
 from core.model import LogLine, LogOptions, Node, NodeDescription, Service, Task, TaskState
 from manager.streams.logbroker.order import MAX_BYTES
 from manager.streams.logbroker.part import NodePart
@@ -21,61 +19,14 @@ from proto import dispatcher_pb2 as pb
 from tests.support.fakes.clock import ManualClock
 from tests.support.memory.leading import FakeAgent, Leader, leading, make_service, make_task
 from tests.support.waiting import eventually
+from tests.unit.manager.streams.logbroker.readers import line, reading, respond
 
 FOLLOW = LogOptions(follow=True)
-
-
-@dataclass
-class Reader:
-    """Reads a log in the background."""
-
-    lines: list[LogLine] = field(default_factory=list)
-    error: Exception | None = None
-    job: "asyncio.Task[None] | None" = None
-
-    @property
-    def texts(self) -> list[str]:
-        return [line.data.decode().strip() for line in self.lines]
-
-    async def end(self) -> list[str]:
-        assert self.job is not None
-        async with asyncio.timeout(30):
-            await self.job
-        return self.texts
-
-    async def run(self, lines: AsyncIterator[list[LogLine]]) -> None:
-        try:
-            async with aclosing(lines) as log:  # type: ignore[type-var]
-                async for batch in log:
-                    self.lines += batch
-        except Unavailable as error:
-            self.error = error
-
-
-@asynccontextmanager
-async def reading(leader: Leader, options: LogOptions | None = None, *tasks: str) -> AsyncIterator[Reader]:
-    """Read the log of the service `web`, or of `tasks`."""
-    reader = Reader()
-    service_ids = [] if tasks else ["web"]
-    reader.job = asyncio.create_task(reader.run(leader.logs.logs(service_ids, tasks, options or LogOptions())))
-    try:
-        yield reader
-    finally:
-        reader.job.cancel()
-        await asyncio.wait([reader.job])
 
 
 async def web(leader: Leader) -> None:
     """Create the service `web` with one task on each node."""
     await leader.put(make_service(), make_task("a", "n1", TaskState.RUNNING), make_task("b", "n2", TaskState.RUNNING))
-
-
-def line(task_id: str, text: str, timestamp: int = 1) -> pb.LogLine:
-    return pb.LogLine(task_id=task_id, timestamp=timestamp, data=f"{text}\n".encode(), service_id="x", node_id="x")
-
-
-def respond(agent: FakeAgent, request: pb.LogSubscription, *lines: pb.LogLine, **more: object) -> pb.PublishLogsRequest:
-    return pb.PublishLogsRequest(session_id=agent.session_id, subscription_id=request.id, lines=lines, **more)  # type: ignore[arg-type]
 
 
 async def test_LOG_01_log_ends_when_every_node_has_answered() -> None:

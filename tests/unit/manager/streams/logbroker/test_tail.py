@@ -8,7 +8,7 @@ from core.model import LogLine, LogOptions, Task, TaskState
 from manager.streams.logbroker.tail import LONGEST_TAIL, ReplicaTail
 from tests.support.memory.leading import FakeAgent, Leader, leading, make_service, make_task
 from tests.support.waiting import eventually
-from tests.unit.manager.streams.logbroker.test_logs import line, reading, respond
+from tests.unit.manager.streams.logbroker.readers import line, reading, respond
 
 LAST_TWO = LogOptions(tail=2, tail_by_replica=True)
 OLD, NEW = [line("old", "crash 1", 1), line("old", "crash 2", 2)], [line("new", "ready", 3)]

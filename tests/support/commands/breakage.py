@@ -1,20 +1,30 @@
 """Breaks the service `shop_web` of a cluster in memory, as agents and nodes would report it."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from typing import Any
 
+import aiohttp
+
 from core.clock import SECOND
-from core.model import ContainerStatus, LogLine, Service, Task, TaskState, TaskStatus
-from manager.rules.tasks import is_live
+from core.model import ContainerStatus, LogLine, Protocol, Service, Task, TaskState, TaskStatus
+from manager.queries.tasks import is_live
 from manager.state.store import Transaction
-from proto.streams_pb2 import ContainerFacts, StreamFrame, StreamRequest
+from proto.streams_pb2 import ContainerFacts, HealthResult, ListeningSocket, StreamFrame, StreamRequest
+from pyswarm.dashboard.views.pages import read_page, reads_for, view_of
+from pyswarm.dashboard.views.parts import Context
 from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.data import dashboard_data
 from tests.support.memory.memory_cluster import MemoryCluster
 
 NAME = "shop_web"
 _STACK = "com.docker.stack.namespace=shop"
+Json = Any
+EXIT = "task: non-zero exit"
+CHECK = ["CMD-SHELL", "curl -f localhost"]
+REFUSED = HealthResult(exit_code=7, output="connection refused\n")
+PUBLISHED = ("--publish", "8080:80")
 
 
 class Breakage:
@@ -80,3 +90,54 @@ class Breakage:
             self._report(tx, task, state, now)
         elif task.status.state < self.limit:
             tx.update(replace(task, status=TaskStatus(now, self.limit, self.limit.name.lower(), self.error)))
+
+
+Break = Callable[[Breakage], Awaitable[None]]
+
+
+def created(*flags: str, limit: TaskState | None = None, **facts: Any) -> Break:
+    """Create the service, and let a minute pass. `facts` are fields of ContainerFacts."""
+
+    async def run(world: Breakage) -> None:
+        world.limit, world.facts = limit, ContainerFacts(**{"is_running": True, "run_time": 60 * SECOND, **facts})
+        await world.create(*flags)
+        world.wait(60)
+
+    return run
+
+
+def listening(*sockets: tuple[str, int], flags: tuple[str, ...] = PUBLISHED, **facts: Any) -> Break:
+    found = [ListeningSocket(protocol=Protocol.TCP, address=address, port=port) for address, port in sockets]
+    return created(*flags, has_sockets=True, sockets=found, **facts)
+
+
+def on_node(*flags: str, **fields: Any) -> Break:
+    async def run(world: Breakage) -> None:
+        await world.create(*flags)
+        await world.change_node("vm", **fields)
+
+    return run
+
+
+async def get(session: aiohttp.ClientSession, path: str, **query: str) -> Json:
+    async with session.get(f"http://socket{path}", params=query) as response:
+        assert response.status == 200
+        return await response.json()
+
+
+async def dashboard(session: aiohttp.ClientSession, world: Breakage, kind: str = "problems") -> str:
+    """Return the texts under "Needs attention" on the home page, or those of its parts of another kind."""
+    tasks = [{**task, "Image": "app"} for task in await get(session, "/tasks")]
+    cluster = dashboard_data.cluster(await get(session, "/services"), await get(session, "/nodes"), tasks)
+    page, now = read_page("/"), world.cluster.clock.now() / SECOND
+    for _ in range(2):  # the findings decide which explanations the page needs
+        cluster.responses = {path: await get(session, path) for path in reads_for(page, cluster)}
+    shown = view_of(Context(page, cluster, now))["parts"]
+    parts = [inner for part in shown for inner in part.get("parts", [part])]  # with those in folds
+    return texts([part.get("items", part) for part in parts if part["kind"] == kind])
+
+
+def texts(shown: Json) -> str:
+    if isinstance(shown, dict):
+        return f"`{shown['code']}`" if "code" in shown else texts(list(shown.values()))
+    return " ".join(map(texts, shown)) if isinstance(shown, list) else str(shown)

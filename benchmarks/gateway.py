@@ -12,8 +12,8 @@ from tempfile import TemporaryDirectory
 
 from benchmarks.report import publish
 from pyswarm.common.socket_path import DEFAULT_SOCKET
-from tests.e2e.teams.laptops import enable_gateway, new_token
 from tests.support.lab.cluster import SWARM_POLICY, new_hosts
+from tests.support.lab.laptops import enable_gateway, new_token
 from tests.support.system.ssh import Laptop
 
 COMPOSE = "services: {web: {image: busybox, command: sleep 100000, deploy: {replicas: 2}}}"

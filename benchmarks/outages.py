@@ -28,9 +28,9 @@ from typing import NamedTuple
 from benchmarks.report import figures_in_turns, publish, report_progress
 from core.ids import new_id
 from pyswarm.tools.dev import Host
-from tests.e2e.upgrades.installations import Command
 from tests.support.lab.cluster import LONG_HEARTBEAT, SERVE, new_hosts
 from tests.support.lab.host_registry import HostRegistry, registry_on
+from tests.support.lab.installations import Command
 from tests.support.lab.shop import script
 from tests.support.lab.stored_images import layer_of, runnable
 from tests.support.servers.versions import PROJECT, RELEASE_0_6, unpack

@@ -15,8 +15,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from benchmarks.report import publish, report_progress
-from tests.e2e.teams.laptops import enable_gateway, new_token
 from tests.support.lab.cluster import Cluster, new_hosts
+from tests.support.lab.laptops import enable_gateway, new_token
 from tests.support.lab.links import THIS_MACHINE, far_away
 from tests.support.servers.versions import PROJECT, RELEASE_0_6, unpack
 from tests.support.system.ssh import Laptop

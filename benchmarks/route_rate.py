@@ -12,8 +12,8 @@ from tempfile import TemporaryDirectory
 from benchmarks.report import in_turns, publish
 from benchmarks.routes import BACKEND, HOST, requests_per_second
 from core.settings.routes import ROUTER_NAME
-from tests.e2e.upgrades.installations import Command
 from tests.support.lab.cluster import LONG_HEARTBEAT, SERVE, Cluster, new_hosts
+from tests.support.lab.installations import Command
 from tests.support.lab.routes import wait_for_status
 from tests.support.servers.versions import PROJECT, RELEASE_0_6, unpack
 

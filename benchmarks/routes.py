@@ -31,8 +31,8 @@ from core.model.routes import Route
 from core.settings.routes import ROUTER_NAME, route_labels
 from tests.clients.run import TRAEFIK, install_from_conda
 from tests.clients.traefik_image import IMAGE, import_traefik
-from tests.e2e.routes.newer_haproxy import HAPROXY_3_IMAGE, use_haproxy_3
 from tests.support.lab.cluster import CONFIG, SERVE, SLOW_HEARTBEAT, SWARM_POLICY, Cluster, new_hosts
+from tests.support.lab.newer_haproxy import HAPROXY_3_IMAGE, use_haproxy_3
 from tests.support.servers.pebble import Pebble, run_pebble, server_certificate
 
 HOST, IDEMPOTENT_HOST = "bench.test", "search.test"

@@ -13,8 +13,8 @@ from typing import Any
 import psutil
 
 from benchmarks.report import publish, report_progress
-from tests.e2e.unattended.cluster_actions import GATEWAY, add_target
 from tests.support.lab.cluster import HOST_NETWORK, Cluster, new_hosts
+from tests.support.lab.cluster_actions import GATEWAY, add_target
 from tests.support.lab.volumes import power_on
 from tests.support.servers.receivers import Receiver, web_hook
 from tests.support.waiting import wait_for

@@ -12,8 +12,7 @@ from pathlib import Path
 from core.errors import InvalidArgument
 from pyswarm.client.compose.load import load
 from pyswarm.client.compose.output import compose_file
-from tests.compose.meaning import differences, of_compose, of_stack
-from tests.support.system.conda import conda_program
+from tests.support.compose_meaning import differences, of_compose, of_stack
 
 _COMPOSE = "docker-compose=5.5.1"
 _INSTALLATION = Path(__file__).parents[2] / ".clients/compose-5.5.1"

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from pyswarm.tools.dev.image import built_from_busybox
-from tests.packaging.checkout import copy_checkout
+from tests.support.checkout import copy_checkout
 from tests.support.lab.cluster import PYSWARM
 from tests.support.lab.images import BUILD, build_images
 from tests.support.servers.engine import PrivateEngine

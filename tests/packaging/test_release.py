@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from pyswarm.tools.dev.image import built_from_busybox
-from tests.packaging.checkout import ROOT, copy_checkout
+from tests.support.checkout import ROOT, copy_checkout
 from tests.support.lab.cluster import fetch
 from tests.support.system.debian_machine import install_arm64_binutils
 from tests.support.system.new_machines import laptop, machines

@@ -10,7 +10,7 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 
-from tests.packaging.checkout import ROOT, copy_checkout
+from tests.support.checkout import ROOT, copy_checkout
 from tests.support.servers.browser import start_browser, visit
 
 

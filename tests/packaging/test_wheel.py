@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from pyswarm import installation
-from tests.packaging.checkout import copy_checkout
 from tests.packaging.wheel_contents import PACKAGES, REQUIRED, errors
+from tests.support.checkout import copy_checkout
 
 UV = (sys.executable, "-m", "uv", "--no-config")
 LOAD_DAEMON = """

@@ -15,8 +15,8 @@ from pyswarm.client.compose.load import load
 from pyswarm.client.compose.merge import merged
 from pyswarm.client.compose.output import compose_file
 from pyswarm.client.compose.readings import Readings
-from tests.api.stacks.forms import FORMS
 from tests.support.compose_files import convert
+from tests.support.data.compose_forms import FORMS
 
 PLACE = Place("stack.yml", 1)
 VARIABLES = {"SET": "value", "EMPTY": ""}

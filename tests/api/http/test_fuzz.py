@@ -24,9 +24,9 @@ from core.limits import MAX_REPLICAS
 from pyswarm.daemon.api.endpoints import NOUNS, ROUTER
 from pyswarm.daemon.node_api import InitRequest
 from tests.api.http.bodies import CLUSTER, INIT, JOIN, NODE, SERVICE
+from tests.support.data.generated_specs import ANY_JSON, ANY_TEXT, HOSTILE, damaged, every_damage
 from tests.support.fakes.fake_node import FakeNode
 from tests.support.servers.api_server import serve
-from tests.unit.daemon.wire.specs import ANY_JSON, ANY_TEXT, HOSTILE, damaged, every_damage
 
 BASE = "http://docker/v1.44"
 SECRET = {"Name": "key", "Labels": {"a": "b"}, "Data": "c2VjcmV0"}

@@ -13,8 +13,8 @@ from core.settings.labels import STACK
 from manager.state.store import Store
 from pyswarm.daemon.metrics.releases import release_metric
 from tests.api.http.volume_calls import PASSWORD, Api
+from tests.support.data.generated_specs import every_damage
 from tests.support.memory.memory_cluster import MemoryCluster
-from tests.unit.daemon.wire.specs import every_damage
 
 SHOP = "/pyswarm/stacks/shop"
 RELEASES = f"{SHOP}/releases"

@@ -27,8 +27,8 @@ from manager.storage.volumes.orders import orders_for
 from pyswarm.daemon.api.endpoints import VOLUME_ACTIONS
 from pyswarm.daemon.wire.json_types import show_time
 from tests.api.http.volume_calls import PASSWORD, TARGET, TARGETS, VOLUMES, Api
+from tests.support.data.generated_specs import every_damage
 from tests.support.memory.memory_cluster import START, MemoryCluster
-from tests.unit.daemon.wire.specs import every_damage
 
 DATA = f"{VOLUMES}/data"
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.api.stacks.forms import FORMS
+from tests.support.data.compose_forms import FORMS
 from tests.support.fakes.recording_daemon import RecordingDaemon, recording
 
 ID = "x" * 25

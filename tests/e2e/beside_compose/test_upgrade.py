@@ -8,8 +8,8 @@ from core.levels import LEVEL
 from tests.e2e.beside_compose.events import Event, cause
 from tests.e2e.beside_compose.programs import RABBITMQ, WORDPRESS, Program
 from tests.e2e.beside_compose.sides import Pyswarm, let_node_report
-from tests.e2e.upgrades.installations import upgrade
 from tests.support.lab.cluster import new_hosts
+from tests.support.lab.installations import upgrade
 from tests.support.servers.versions import PROJECT, RELEASE_0_5, unpack
 from tests.support.waiting import wait_for
 

@@ -14,8 +14,8 @@ from tests.e2e.gallery.changes import CHANGES, CODE_CHANGE, Change
 from tests.e2e.gallery.programs import SERVERS, cluster_with
 from tests.e2e.gallery.stacks import STACKS, Stack
 from tests.e2e.gallery.trial import Outcome, Trial
-from tests.e2e.gallery.visitor import Request
 from tests.support.lab.cluster import Cluster
+from tests.support.lab.visitor import Request
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(3600)]
 

@@ -10,8 +10,8 @@ import pytest
 from core.settings.routes import ROUTER_NAME
 from tests.e2e.gallery.programs import GRPC_ROUTE, GRPCIO, TOMCAT, cluster_with, grpc_server, tomcat
 from tests.e2e.gallery.shop_visits import assert_reverted, get, visits, wait_for_successes
-from tests.e2e.routes.newer_haproxy import use_haproxy_3
 from tests.support.lab.cluster import Cluster
+from tests.support.lab.newer_haproxy import use_haproxy_3
 from tests.support.lab.routes import grpc_channel
 from tests.support.lab.shop import HOST, Shop, script
 from tests.support.waiting import wait_for

@@ -9,8 +9,8 @@ from typing import NamedTuple
 from pyswarm.client.lookups import services_by_name
 from tests.e2e.gallery.changes import Change, Source, write
 from tests.e2e.gallery.stacks import Stack
-from tests.e2e.gallery.visitor import Request, Site, Visitor, visiting
 from tests.support.lab.cluster import PYSWARM, Cluster
+from tests.support.lab.visitor import Request, Site, Visitor, visiting
 from tests.support.waiting import wait_for
 
 _COMMAND_SECONDS = 900

@@ -9,9 +9,9 @@ import pytest
 
 from core.settings.releases import ACTIVE
 from core.settings.volumes import BACKUP, BACKUP_MODE
-from tests.e2e.stalls.engine_log import EngineLog, recording
-from tests.e2e.unattended.cluster_actions import add_target
 from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster_actions import add_target
+from tests.support.lab.engine_log import EngineLog, recording
 from tests.support.lab.host_registry import registry_on
 from tests.support.lab.shop import SERVE, Shop, script, web
 from tests.support.lab.stored_images import runnable

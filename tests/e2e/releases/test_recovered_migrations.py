@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.e2e.unattended.cluster_actions import add_target
 from tests.support.lab.cluster import new_hosts
+from tests.support.lab.cluster_actions import add_target
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.releases.one_offs import SERVICES, deploy_shop, jobs
 from tests.support.lab.cluster import new_hosts
+from tests.support.lab.one_offs import SERVICES, deploy_shop, jobs
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 

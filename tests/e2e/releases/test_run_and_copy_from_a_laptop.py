@@ -14,9 +14,9 @@ import pytest
 
 from core.settings.one_offs import LEASE_SECONDS
 from pyswarm.common.socket_path import DEFAULT_SOCKET
-from tests.e2e.releases.one_offs import compose_file, deploy_shop, jobs
 from tests.support.commands.pyswarm_cli import on_a_terminal
 from tests.support.lab.cluster import PYSWARM, Cluster, ignoring_errors, new_hosts
+from tests.support.lab.one_offs import compose_file, deploy_shop, jobs
 from tests.support.system.ssh import Laptop
 from tests.support.waiting import wait_for
 

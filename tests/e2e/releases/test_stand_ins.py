@@ -16,8 +16,8 @@ import pytest
 
 from core.settings.releases import ACTIVE
 from core.settings.routes import ROUTER_NAME
-from tests.e2e.routes.newer_haproxy import HAPROXY_3_IMAGE, use_haproxy_3
 from tests.support.lab.cluster import Cluster, new_hosts
+from tests.support.lab.newer_haproxy import HAPROXY_3_IMAGE, use_haproxy_3
 from tests.support.lab.shop import HOST, Shop, cgi, script
 from tests.support.waiting import wait_for
 

@@ -17,9 +17,9 @@ from typing import NamedTuple
 import pytest
 
 from pyswarm.common.socket_path import DEFAULT_SOCKET, HOST_VARIABLE, TOKEN_VARIABLE
-from tests.e2e.releases.one_offs import SERVICES, deploy_shop, jobs
-from tests.e2e.teams.laptops import enable_gateway, new_token
 from tests.support.lab.cluster import new_hosts
+from tests.support.lab.laptops import enable_gateway, new_token
+from tests.support.lab.one_offs import SERVICES, deploy_shop, jobs
 from tests.support.servers.cutting_relay import CuttingRelay
 from tests.support.servers.versions import PROJECT, RELEASE_0_4, unpack
 from tests.support.system.ssh import Laptop

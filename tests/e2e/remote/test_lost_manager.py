@@ -15,8 +15,8 @@ import pytest
 from pyswarm.cli.output.progress import Console
 from pyswarm.client.deployment.service_calls import send_update
 from pyswarm.common.socket_path import CONTEXT_VARIABLE, HOST_VARIABLE, TOKEN_VARIABLE
-from tests.e2e.teams.laptops import enable_gateway, new_token
 from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, accepts, ignoring_errors, new_hosts
+from tests.support.lab.laptops import enable_gateway, new_token
 from tests.support.system.ssh import Laptop
 from tests.support.waiting import wait_for
 

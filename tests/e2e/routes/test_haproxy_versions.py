@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.routes.newer_haproxy import RELEASES, haproxy_folder
+from tests.support.lab.newer_haproxy import RELEASES, haproxy_folder
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 

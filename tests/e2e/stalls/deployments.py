@@ -6,8 +6,8 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.e2e.stalls.engine_log import clock
 from tests.support.lab.cluster import PYSWARM, Cluster
+from tests.support.lab.engine_log import clock
 
 _PROJECT = Path(__file__).parent / "shop"
 _COMMAND_SECONDS = 900

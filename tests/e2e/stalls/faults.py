@@ -8,7 +8,7 @@ from random import Random
 
 from pyswarm.tools.dev import Host
 from pyswarm.tools.dev.network import Direction
-from tests.e2e.stalls.engine_log import clock
+from tests.support.lab.engine_log import clock
 
 _SHORTEST = 2.0
 _LONGEST = 15.0

@@ -5,9 +5,9 @@ from collections.abc import Iterator, Sequence
 from itertools import combinations
 from typing import NamedTuple
 
-from tests.e2e.gallery.visitor import Request
-from tests.e2e.stalls.engine_log import Container, clock
 from tests.e2e.stalls.faults import Fault
+from tests.support.lab.engine_log import Container, clock
+from tests.support.lab.visitor import Request
 
 WEB = "shop_web"
 WORKER = "shop_worker"

@@ -12,8 +12,8 @@ import pytest
 from core.settings.network_options import MTU
 from pyswarm.daemon.node.state import DEFAULT_STATE_DIR
 from pyswarm.tools.dev import Host, disk
-from tests.e2e.unattended.cluster_actions import GATEWAY, status
 from tests.support.lab.cluster import Cluster, new_hosts
+from tests.support.lab.cluster_actions import GATEWAY, status
 from tests.support.lab.shop import HOST, Shop, cgi, script, web
 from tests.support.servers.receivers import Receiver, web_hook
 from tests.support.waiting import wait_for

@@ -9,9 +9,9 @@ import pytest
 from core.ports import MANAGER_PORT
 from core.settings.routes import ROUTER_NAME
 from pyswarm.tools.dev import Host
-from tests.e2e.unattended.cluster_actions import status
 from tests.support.lab.clients import container_of, servers_by_way, services
 from tests.support.lab.cluster import LONG_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.cluster_actions import status
 from tests.support.lab.shop import Shop
 from tests.support.waiting import wait_for
 

@@ -20,15 +20,15 @@ from textwrap import indent
 import pytest
 
 from core.errors import PyswarmError
-from tests.e2e.gallery.visitor import Site, Visitor, visiting
 from tests.e2e.stalls import rules
 from tests.e2e.stalls.deployments import Deployments
-from tests.e2e.stalls.engine_log import EngineLog, clock, recording
 from tests.e2e.stalls.faults import Fault, random_fault
 from tests.e2e.stalls.rules import Violation
 from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
+from tests.support.lab.engine_log import EngineLog, clock, recording
 from tests.support.lab.images import build_images, load_images
 from tests.support.lab.shop import HOST
+from tests.support.lab.visitor import Site, Visitor, visiting
 from tests.support.waiting import wait_for
 
 # Beside other tests, the database gets less CPU time than the visitor's requests need, and its connections time out.

@@ -12,7 +12,7 @@ import pytest
 import yaml
 
 from pyswarm.tools.dev.image import built_from_busybox
-from tests.e2e.stalls.engine_log import clock
+from tests.support.lab.engine_log import clock
 from tests.support.lab.shop import HOST, SERVE, Requests, web
 from tests.support.system.new_machines import Machines, follow_reboots, laptop, machines
 from tests.support.waiting import wait_for

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.stalls.engine_log import Container, EngineLog, recording
 from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
+from tests.support.lab.engine_log import Container, EngineLog, recording
 from tests.support.lab.shop import HOST, SERVE, Requests, Shop, cgi, script, steady_requests, web, with_migration
 from tests.support.servers.versions import RELEASE_0_4, RELEASE_0_5, RELEASE_0_6, unpack, version_in
 from tests.support.waiting import wait_for

@@ -2,8 +2,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.e2e.teams.laptops import enable_gateway
 from tests.support.lab.cluster import Cluster, new_hosts
+from tests.support.lab.laptops import enable_gateway
 
 
 @pytest.fixture(scope="module")

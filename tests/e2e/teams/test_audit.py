@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.e2e.teams.laptops import Laptop, enable_gateway
 from tests.support.lab.cluster import end, fetch, new_hosts
+from tests.support.lab.laptops import Laptop, enable_gateway
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]

@@ -12,8 +12,8 @@ from pyswarm.client.connection import Client
 from pyswarm.client.gateway.dialer import Dialer
 from pyswarm.client.gateway.tunnel import GatewayTunnel
 from pyswarm.common.gateway import GATEWAY_USER, Link
-from tests.e2e.teams.laptops import Laptop, new_token
 from tests.support.lab.cluster import Cluster, accepts, fetch, ignoring_errors
+from tests.support.lab.laptops import Laptop, new_token
 from tests.support.lab.routes import curl
 from tests.support.servers.repositories import CREDENTIALS, new_repository
 from tests.support.waiting import wait_for

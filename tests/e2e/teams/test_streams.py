@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.e2e.teams.laptops import Laptop, enable_gateway
 from tests.support.lab.cluster import new_hosts
+from tests.support.lab.laptops import Laptop, enable_gateway
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
 STACK = b"services: {web: {image: busybox, command: sleep 1000}}"

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.unattended.cluster_actions import status
 from tests.support.lab.cluster import PYSWARM, Cluster, fetch, ignoring_errors, new_hosts
+from tests.support.lab.cluster_actions import status
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1200)]

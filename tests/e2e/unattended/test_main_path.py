@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.unattended.cluster_actions import GATEWAY, add_target, create, fingerprint, status
 from tests.support.lab.cluster import Cluster, new_hosts
+from tests.support.lab.cluster_actions import GATEWAY, add_target, create, fingerprint, status
 from tests.support.lab.stored_images import push, runnable
 from tests.support.lab.volumes import volumes
 from tests.support.servers.receivers import TOKEN, web_hook

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from core.linux.filesystems import space_of
-from tests.e2e.unattended.cluster_actions import GATEWAY, add_target, create
 from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster_actions import GATEWAY, add_target, create
 from tests.support.lab.volumes import power_on, volumes
 from tests.support.servers.pebble import run_pebble
 from tests.support.servers.receivers import TOKEN, mail_server, web_hook

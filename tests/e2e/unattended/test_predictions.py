@@ -4,8 +4,8 @@ import time
 
 import pytest
 
-from tests.e2e.unattended.cluster_actions import create, status
 from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster_actions import create, status
 from tests.support.lab.volumes import power_on, wait_for_state
 from tests.support.waiting import wait_for
 

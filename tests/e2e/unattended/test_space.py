@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from pyswarm.common.socket_path import DEFAULT_SOCKET
-from tests.e2e.unattended.cluster_actions import create, status
 from tests.support.lab.cluster import PYSWARM, Cluster, new_hosts
+from tests.support.lab.cluster_actions import create, status
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]

@@ -5,8 +5,8 @@ from dataclasses import replace
 from typing import Any
 
 from pyswarm.common.gateway import parse_link
-from tests.e2e.upgrades.installations import Command
 from tests.support.lab.cluster import Cluster, accepts
+from tests.support.lab.installations import Command
 from tests.support.lab.shop import script
 from tests.support.waiting import wait_for
 

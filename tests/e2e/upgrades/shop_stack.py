@@ -4,8 +4,8 @@ import json
 from pathlib import Path
 from typing import Any
 
-from tests.e2e.upgrades.installations import Command
 from tests.support.lab.cluster import Cluster, ignoring_errors
+from tests.support.lab.installations import Command
 from tests.support.lab.routes import compose_backend, wait_for_status
 from tests.support.lab.stored_images import layer_of, push, runnable
 from tests.support.lab.volumes import volumes

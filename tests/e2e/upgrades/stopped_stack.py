@@ -4,8 +4,8 @@ import json
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.e2e.upgrades.installations import Command
 from tests.support.lab.cluster import Cluster
+from tests.support.lab.installations import Command
 
 _SERVICES = ("till_app", "till_agent")
 

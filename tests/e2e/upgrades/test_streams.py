@@ -4,8 +4,8 @@ import os
 
 import pytest
 
-from tests.e2e.releases.one_offs import SERVICES, deploy_shop
 from tests.support.lab.cluster import SLOW_HEARTBEAT, new_hosts
+from tests.support.lab.one_offs import SERVICES, deploy_shop
 from tests.support.servers.versions import RELEASE_0_4, unpack
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(600)]

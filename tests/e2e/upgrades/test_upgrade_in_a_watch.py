@@ -8,9 +8,9 @@ import pytest
 from core.levels import LEVEL
 from core.settings import quorum
 from core.settings.releases import ACTIVE
-from tests.e2e.stalls.engine_log import EngineLog, recording
-from tests.e2e.upgrades.installations import Command, upgrade
 from tests.support.lab.cluster import LONG_HEARTBEAT, new_hosts
+from tests.support.lab.engine_log import EngineLog, recording
+from tests.support.lab.installations import Command, upgrade
 from tests.support.lab.shop import Shop, script, web
 from tests.support.servers.versions import RELEASE_0_5, RELEASE_0_6, Release, unpack
 from tests.support.waiting import wait_for

@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.unattended.cluster_actions import GATEWAY, add_target, create
 from tests.e2e.upgrades.blog_team import (
     KEEP_RELEASES,
     check_limits,
@@ -18,10 +17,11 @@ from tests.e2e.upgrades.blog_team import (
     through_gateway,
     wait_for_gateway,
 )
-from tests.e2e.upgrades.installations import Command, upgrade
 from tests.e2e.upgrades.shop_stack import ShopStack
 from tests.e2e.upgrades.stopped_stack import StoppedStack
 from tests.support.lab.cluster import LONG_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.cluster_actions import GATEWAY, add_target, create
+from tests.support.lab.installations import Command, upgrade
 from tests.support.lab.shop import steady_requests
 from tests.support.servers.receivers import Receiver, web_hook
 from tests.support.servers.versions import RELEASE_0_3, RELEASE_0_4, RELEASE_0_5, RELEASE_0_6, Release, unpack

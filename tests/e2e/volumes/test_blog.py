@@ -12,9 +12,9 @@ import aiohttp
 import pytest
 
 from pyswarm.tools.dev import Host
-from tests.e2e.unattended.cluster_actions import add_target, replace_hosts
 from tests.support.lab.blog import POST, Browser, has_database, write_post
 from tests.support.lab.cluster import Cluster, new_hosts
+from tests.support.lab.cluster_actions import add_target, replace_hosts
 from tests.support.lab.images import EXAMPLES, build_images, load_images
 from tests.support.lab.volumes import (
     containers_of,

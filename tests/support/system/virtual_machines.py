@@ -17,7 +17,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from pyswarm.tools.dev.image import built_from_busybox
-from tests.packaging.checkout import copy_checkout
+from tests.support.checkout import copy_checkout
 from tests.support.lab.cluster import CONFIG
 from tests.support.lab.encryption import Capture
 from tests.support.lab.images import build_images, import_flags

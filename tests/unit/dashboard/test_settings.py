@@ -9,8 +9,8 @@ from core.model import ConfigReference, FileTarget, Hook, RunOptions, SecretRefe
 from pyswarm.daemon.wire.service import read_service_spec, show_service_spec
 from pyswarm.dashboard.views.settings import difference
 from tests.support.data.dashboard_data import cluster, service
+from tests.support.data.generated_specs import FULL
 from tests.support.data.spec_fields import MODE, SERVICE, SERVICE_BASE, put
-from tests.unit.daemon.wire.specs import FULL
 from tests.unit.dashboard.views import Json, rows, texts, view
 
 SOURCE_CODE = re.compile(r"""[{}\[\]]|\b(True|False|None|true(?<!CMD true)|false|null)\b|[a-z]\.[A-Z]""")

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from pyswarm.client.compose.load import load
-from tests.compose.meaning import differences, of_compose, of_stack
+from tests.support.compose_meaning import differences, of_compose, of_stack
 from tests.support.data.compose_recordings import ROOT, recordings, write_project
 
 RECORDINGS = recordings()

@@ -33,7 +33,7 @@ from pyswarm.daemon.wire.json_types import show_log_time, show_time
 from pyswarm.daemon.wire.node import read_node_spec
 from pyswarm.daemon.wire.service import read_service_spec, show_counts, show_service, show_service_spec
 from pyswarm.daemon.wire.task import show_without_spec
-from tests.unit.daemon.wire.specs import ANY_JSON, FULL, damaged, every_damage, service_specs
+from tests.support.data.generated_specs import ANY_JSON, FULL, damaged, every_damage, service_specs
 
 MINIMAL = {
     "Name": "s0",

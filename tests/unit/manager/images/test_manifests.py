@@ -9,8 +9,8 @@ from core.docker.images import MAX_BLOB, MAX_BLOBS
 from core.errors import InvalidArgument, PyswarmError, ResourceExhausted
 from core.model import ImageSpec, Platform
 from manager.images.manifests import read_image
+from tests.support.data.generated_specs import every_damage
 from tests.support.data.pushes import Build, build_from, build_of, index_of
-from tests.unit.daemon.wire.specs import every_damage
 
 AMD, ARM = build_of(b"base", b"amd"), build_of(b"base", b"arm", architecture="arm64")
 MANIFEST = json.loads(AMD.blobs[AMD.digest])

@@ -13,8 +13,8 @@ from manager.teams.old_images import make_room
 from manager.teams.quota import within_quota
 from tests.support.memory.releases import server
 from tests.support.memory.shop import Shop
+from tests.support.memory.shop_team import new_world, set_team, team
 from tests.support.memory.stored_images import image_spec, push_to
-from tests.unit.manager.teams.shop_team import new_world, set_team, team
 
 HOUR = 3600
 

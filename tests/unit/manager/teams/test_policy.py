@@ -63,7 +63,7 @@ from manager.rules.team_rules import Rules
 from manager.teams.policy import check_image, violations, violations_of_task
 from manager.workloads.one_offs import one_off_spec
 from tests.support.memory.control_world import ControlWorld
-from tests.unit.manager.teams.shop_team import in_stack, new_world, put_team, request_id, team, web
+from tests.support.memory.shop_team import in_stack, new_world, put_team, request_id, team, web
 
 SHOP = team(domains=("shop.test", "*.shop.test"), ports=("8000-8099",))
 DIGEST = "sha256:" + "0" * 64

@@ -28,7 +28,7 @@ from manager.teams.quota import usage_of
 from pyswarm.daemon.metrics.teams import team_metrics
 from tests.support.memory.releases import migration, request_for, server, submit
 from tests.support.memory.shop import Shop
-from tests.unit.manager.teams.shop_team import in_stack, new_world, put_team, request_id, set_team, team, web
+from tests.support.memory.shop_team import in_stack, new_world, put_team, request_id, set_team, team, web
 
 M = 1 << 20
 LIMITS = TaskLimits(nano_cpus=10**9, memory_bytes=100 * M)

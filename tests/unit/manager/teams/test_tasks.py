@@ -32,8 +32,8 @@ from manager.storage.volumes.transfers import why_unsuitable
 from manager.transactions.networks import create_network
 from tests.support.memory.releases import server
 from tests.support.memory.shop import Shop
+from tests.support.memory.shop_team import set_team, team, web
 from tests.support.memory.small_cluster import SmallCluster
-from tests.unit.manager.teams.shop_team import set_team, team, web
 
 ON_BRIDGE = ("network:bridge", "global")
 

@@ -37,7 +37,7 @@ from core.settings.teams import Access
 from manager.diagnosis.remedies import remedy
 from manager.teams.rights import Rights
 from manager.teams.visible import Visible
-from tests.unit.manager.teams.shop_team import new_world, put_team, request_id, team, web
+from tests.support.memory.shop_team import new_world, put_team, request_id, team, web
 
 BLOG = team("blog", stacks=("blog", "blog-pr-*"), domains=("*.blog.test",), ports=("9000-9099",))
 

@@ -3,6 +3,7 @@
 import os
 from collections import Counter
 from collections.abc import Iterator
+from functools import cache
 
 import pytest
 
@@ -12,19 +13,25 @@ from tests.support.cluster_sim.run import run_seed, seeds
 from tests.support.cluster_sim.unattended_run import UnattendedSimulation, UnattendedVolumeSimulation
 
 pytestmark = pytest.mark.slow
-OUTCOMES: Counter[str] = Counter()
+SEEDS = {UnattendedSimulation: seeds("0-9"), UnattendedVolumeSimulation: seeds("0-2")}
 
 
-@pytest.mark.parametrize("seed", seeds("0-9"))
+@cache
+def outcomes_of(seed: int, kind: type[UnattendedSimulation]) -> Counter[str]:
+    """Run a seed, or return its earlier result: the test of the coverage needs all runs."""
+    return run_seed(seed, kind=kind).outcomes
+
+
+@pytest.mark.parametrize("seed", SEEDS[UnattendedSimulation])
 def test_status_messages_and_backups_keep_their_rules(seed: int) -> None:
     print(f"to repeat: CLUSTER_SEEDS={seed} pytest {__file__} -k their_rules")
-    OUTCOMES.update(run_seed(seed, kind=UnattendedSimulation).outcomes)
+    outcomes_of(seed, UnattendedSimulation)
 
 
-@pytest.mark.parametrize("seed", seeds("0-2"))
+@pytest.mark.parametrize("seed", SEEDS[UnattendedVolumeSimulation])
 def test_status_messages_and_backups_are_right_with_volumes(seed: int) -> None:
     print(f"to repeat: CLUSTER_SEEDS={seed} pytest {__file__} -k volumes")
-    OUTCOMES.update(run_seed(seed, kind=UnattendedVolumeSimulation).outcomes)
+    outcomes_of(seed, UnattendedVolumeSimulation)
 
 
 def _late_copy(store: Store, passphrase: str) -> Iterator[bytes]:
@@ -43,6 +50,7 @@ def _late_copy(store: Store, passphrase: str) -> Iterator[bytes]:
     ],
     ids=["no message", "no all-clear", "early all-clear", "no node", "no service", "late backup"],
 )
+@pytest.mark.nightly
 def test_rules_detect_a_fault(monkeypatch: pytest.MonkeyPatch, target: str, faulty: object, complaint: str) -> None:
     monkeypatch.setattr(target, faulty)
     with pytest.raises(AssertionError, match=complaint):  # noqa: PT012 - not each seed meets the fault
@@ -53,8 +61,9 @@ def test_rules_detect_a_fault(monkeypatch: pytest.MonkeyPatch, target: str, faul
 if "CLUSTER_SEEDS" not in os.environ:
 
     def test_seeds_give_each_rule_something_to_check() -> None:
-        print(dict(OUTCOMES))
+        found = sum((outcomes_of(seed, kind) for kind in SEEDS for seed in SEEDS[kind]), Counter())
+        print(dict(found))
         of_status = {"missing replicas", "often silent", "rebalance advised"}
         of_messages = {"lost node reported", "Resolved: service", "failed delivery", "new leader with open problems"}
         of_backups = {"change during a backup", "restored service"}
-        assert of_status | of_messages | of_backups <= set(+OUTCOMES)
+        assert of_status | of_messages | of_backups <= set(found)

@@ -3,17 +3,17 @@
 import gc
 import os
 from collections import Counter
+from collections.abc import Callable
+from functools import cache
 from pathlib import Path
 
 import pytest
 
 from tests.support.raft_sim.faults import KINDS
-from tests.support.raft_sim.fuzz import RULES, SEEDS_FOR_ALL_FAULTS, run_seed
+from tests.support.raft_sim.fuzz import RULES, SEEDS_FOR_ALL_FAULTS, Run, run_seed
 
 pytestmark = pytest.mark.slow
 DEFAULT_SEEDS = "0-29"
-FAULTS: Counter[str] = Counter()
-FIRED: Counter[str] = Counter()
 
 
 def seeds() -> list[int]:
@@ -24,12 +24,16 @@ def seeds() -> list[int]:
     return found
 
 
+@pytest.fixture(scope="module")
+def run_once(tmp_path_factory: pytest.TempPathFactory) -> Callable[[int], Run]:
+    """Return a function that runs a seed, or returns its earlier run: the test of the coverage needs all runs."""
+    return cache(lambda seed: run_seed(seed, tmp_path_factory.mktemp("seed")))
+
+
 @pytest.mark.parametrize("seed", seeds())
-def test_log_is_linearizable_under_random_faults(seed: int, tmp_path: Path) -> None:
+def test_log_is_linearizable_under_random_faults(seed: int, run_once: Callable[[int], Run]) -> None:
     print(f"to repeat: RAFT_SEEDS={seed} pytest {__file__}")
-    run = run_seed(seed, tmp_path)
-    FAULTS.update(run.faults)
-    FIRED.update(run.rules)
+    run = run_once(seed)
     print(f"{run.events} events in {run.seconds:.0f} simulated seconds, {run.acknowledged} acknowledged writes")
 
 
@@ -50,11 +54,13 @@ def test_seed_is_repeatable(tmp_path: Path) -> None:
 
 if len(seeds()) >= SEEDS_FOR_ALL_FAULTS:
 
-    def test_all_faults_and_guard_rules_occurred() -> None:
+    def test_all_faults_and_guard_rules_occurred(run_once: Callable[[int], Run]) -> None:
         """Check all seeds of this run together: a fault that never occurs is not tested.
 
         A rule of `raft.guard` occurs when it changes or drops a Raft message.
         """
-        print(f"faults {dict(FAULTS)}, rules {dict(FIRED)}")
-        assert [kind for kind in KINDS if not FAULTS[kind]] == []
-        assert [rule for rule in RULES if not FIRED[rule]] == []
+        faults = sum((run_once(seed).faults for seed in seeds()), Counter())
+        fired = sum((run_once(seed).rules for seed in seeds()), Counter())
+        print(f"faults {dict(faults)}, rules {dict(fired)}")
+        assert [kind for kind in KINDS if not faults[kind]] == []
+        assert [rule for rule in RULES if not fired[rule]] == []

@@ -55,7 +55,7 @@ from worker.volumes import rules
 from worker.volumes.rules import Step
 
 # Some broken rules need many simulations, which take minutes on a slow machine.
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.nightly, pytest.mark.timeout(600)]
 
 Patch = Callable[[pytest.MonkeyPatch], None]
 MOST_SEEDS = 60

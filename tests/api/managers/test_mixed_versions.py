@@ -109,6 +109,7 @@ def refusal_of(manager: Daemon, name: str) -> str:
     return str(refusal.value)
 
 
+@pytest.mark.nightly
 def test_command_waits_for_a_service_on_a_daemon_of_0_3(tmp_path: Path) -> None:
     with daemons(tmp_path, old=unpack(RELEASE_0_3, tmp_path / "source")) as (old,):
         old.init()
@@ -147,6 +148,7 @@ def test_volume_of_another_stack_is_refused_on_a_daemon_of_0_4(tmp_path: Path) -
         assert "volumes.data.name: the stack shop mounts the volume" in old.pyswarm(*deploy, "blog", check=False)
 
 
+@pytest.mark.nightly
 def test_manager_of_first_release_cannot_join_or_run_in_a_newer_cluster(tmp_path: Path, released: Path) -> None:
     with daemons(tmp_path, new1=PROJECT, new2=PROJECT, old=released) as (new1, new2, old):
         new1.init()
@@ -162,6 +164,7 @@ def test_manager_of_first_release_cannot_join_or_run_in_a_newer_cluster(tmp_path
         wait_for("new2 has stopped", lambda: "the manager on this node has stopped" in refusal_of(new2, "web"))
 
 
+@pytest.mark.nightly
 def test_volumes_are_adopted_once_the_managers_of_0_2_are_updated(tmp_path: Path) -> None:
     last = unpack(RELEASE_0_2, tmp_path / "released")
     with daemons(tmp_path, old=last, new1=PROJECT, new2=PROJECT) as managers:

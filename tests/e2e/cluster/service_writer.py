@@ -1,6 +1,7 @@
 """Creates services in the background, to check that a cluster loses no acknowledged service."""
 
 import threading
+from uuid import uuid4
 
 from core.errors import PyswarmError
 from tests.support.lab.cluster import Cluster
@@ -37,10 +38,10 @@ class ServiceWriter:
         wait_for(f"{count} more writes are acknowledged", lambda: len(self.acknowledged) >= goal)
 
     def _run(self) -> None:
-        number = 0
+        prefix, number = f"written-{uuid4().hex[:8]}", 0
         while not self._stop.is_set():
             number += 1
-            if not self._create(f"written-{number}") or len(self.acknowledged) > self._goal + _AHEAD:
+            if not self._create(f"{prefix}-{number}") or len(self.acknowledged) > self._goal + _AHEAD:
                 self._stop.wait(_PAUSE)
 
     def _create(self, name: str) -> bool:

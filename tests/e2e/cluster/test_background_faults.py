@@ -12,7 +12,7 @@ from tests.support.lab.faulty import Faulty
 from tests.support.lab.routes import compose_backend, wait_for_status
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
 OF_THE_SESSION = {"worker.session.session:Session._write", "manager.dispatcher.servicer:_read"}
 """The functions whose tasks are replaced when a node reports a fault, because it registers again to do so."""
 FINITE = {"pyswarm.daemon.main:load_remaining_modules", "manager.streams.node_streams:_AbortableCall.read"}
@@ -83,7 +83,6 @@ def test_error_in_the_router_ends_no_other_part(tmp_path: Path) -> None:
         deploy(cluster, tmp_path / "stack.yml", "second")
 
 
-@pytest.mark.nightly
 def test_each_task_of_a_manager_and_of_a_native_worker_starts_again(tmp_path: Path) -> None:
     with new_hosts(1, 1, native=("w1",)) as cluster:
         daemons = {name: Faulty(cluster, name) for name in ("m1", "w1")}

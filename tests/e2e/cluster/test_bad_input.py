@@ -15,10 +15,11 @@ import pytest
 
 from raft.storage.frame import frame
 from tests.e2e.cluster.service_writer import ServiceWriter
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import LONG_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(300)]
 PORT = 8080
 TASKS = 5
 STATE = "/var/lib/pyswarm"
@@ -88,39 +89,6 @@ def test_manager_starts_if_the_last_log_record_is_incomplete(web: Cluster) -> No
     assert torn.stat().st_size == size
 
 
-def test_full_disk_of_the_leader_loses_no_acknowledged_write(web: Cluster) -> None:
-    leader = web.leader()
-    host, before = web.host(leader), _settled_containers(web, leader)
-    with ServiceWriter(web) as writer:
-        writer.more(10)
-        host.run("sh", "-c", f"cat /dev/zero > {STATE}/filler; true")
-        _fill_log(web, leader, through=leader)
-        writer.more(10)
-    other = wait_for("another manager is the leader", lambda: name if (name := web.leader()) != leader else "")
-    assert set(writer.acknowledged) <= {service["Spec"]["Name"] for service in web.api(other).get("/services")}
-    output = web.pyswarm(leader, "node", "ls", check=False)
-    assert "this node cannot serve the request: the manager on this node" in output
-    assert "free some disk space" in output
-    wait_for(
-        "the manager is unreachable", ignoring_errors(lambda: _manager_status(web, leader, other) == "unreachable")
-    )
-    web.check_runs_tasks(leader, other)
-    assert set(before) <= set(web.containers(leader))
-
-    web.stop_daemon(leader)
-    host.start_daemon()
-    _fill_log(web, leader, through=other)  # a clean stop frees SQLite's temporary files, so the last entry may fit now
-    web.check_runs_tasks(leader, other)
-    assert set(before) <= set(web.containers(leader))
-
-    host.run("rm", f"{STATE}/filler")
-    wait_for(
-        "the manager answers again",
-        ignoring_errors(lambda: writer.acknowledged[-1] in web.pyswarm(leader, "service", "ls")),
-    )
-    wait_for("the node has no error", lambda: not web.error(leader))
-
-
 def test_log_of_another_cluster_can_be_replaced_as_the_error_says(two_clusters: Cluster) -> None:
     victim, other = two_clusters.follower(), two_clusters.leader()
     other_id, own_id = (two_clusters.api(name).get("/swarm")["ID"] for name in ("w2", other))
@@ -173,6 +141,40 @@ def test_node_refuses_the_managers_of_another_cluster(two_clusters: Cluster) -> 
     two_clusters.host("w1").start_daemon()
     two_clusters.check_runs_tasks("w1", leader)
     wait_for("the node has no error", lambda: not two_clusters.error("w1"))
+
+
+@spoils_fixtures
+def test_full_disk_of_the_leader_loses_no_acknowledged_write(web: Cluster) -> None:
+    leader = web.leader()
+    host, before = web.host(leader), _settled_containers(web, leader)
+    with ServiceWriter(web) as writer:
+        writer.more(10)
+        host.run("sh", "-c", f"cat /dev/zero > {STATE}/filler; true")
+        _fill_log(web, leader, through=leader)
+        writer.more(10)
+    other = wait_for("another manager is the leader", lambda: name if (name := web.leader()) != leader else "")
+    assert set(writer.acknowledged) <= {service["Spec"]["Name"] for service in web.api(other).get("/services")}
+    output = web.pyswarm(leader, "node", "ls", check=False)
+    assert "this node cannot serve the request: the manager on this node" in output
+    assert "free some disk space" in output
+    wait_for(
+        "the manager is unreachable", ignoring_errors(lambda: _manager_status(web, leader, other) == "unreachable")
+    )
+    web.check_runs_tasks(leader, other)
+    assert set(before) <= set(web.containers(leader))
+
+    web.stop_daemon(leader)
+    host.start_daemon()
+    _fill_log(web, leader, through=other)  # a clean stop frees SQLite's temporary files, so the last entry may fit now
+    web.check_runs_tasks(leader, other)
+    assert set(before) <= set(web.containers(leader))
+
+    host.run("rm", f"{STATE}/filler")
+    wait_for(
+        "the manager answers again",
+        ignoring_errors(lambda: writer.acknowledged[-1] in web.pyswarm(leader, "service", "ls")),
+    )
+    wait_for("the node has no error", lambda: not web.error(leader))
 
 
 def _fill_log(cluster: Cluster, name: str, through: str) -> None:

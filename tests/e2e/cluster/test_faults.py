@@ -34,6 +34,7 @@ def web(cluster: Cluster) -> Cluster:
     return cluster
 
 
+@pytest.mark.nightly
 def test_suspension_of_all_hosts_changes_neither_leader_nor_tasks(web: Cluster) -> None:
     """The hosts stand still, like a laptop with a closed lid."""
     check = unchanged(web)
@@ -45,6 +46,7 @@ def test_suspension_of_all_hosts_changes_neither_leader_nor_tasks(web: Cluster) 
     check(8)
 
 
+@pytest.mark.nightly
 def test_slow_network_changes_neither_leader_nor_tasks(web: Cluster) -> None:
     """A round trip takes 100 ms, and 5 % of the packets are lost in each direction."""
     check = unchanged(web)
@@ -63,6 +65,7 @@ def unchanged(cluster: Cluster) -> Callable[[float], None]:
     The function fails if another manager leads, a node is not ready, or a task is replaced.
     """
     leader = cluster.leader()
+    cluster.wait_ready(5, leader)
     tasks = {task["ID"] for task in cluster.wait_running("web", 2, leader)}
 
     def check(seconds: float) -> None:
@@ -157,6 +160,7 @@ def has_a_folder_for_each(cluster: Cluster, name: str) -> bool:
     return len(folders) == len(cluster.containers(name))
 
 
+@pytest.mark.nightly
 def test_frozen_leader_is_replaced_and_then_follows_the_new_leader(web: Cluster) -> None:
     leader = web.leader()
     other = next(name for name in MANAGERS if name != leader)
@@ -174,6 +178,7 @@ def test_frozen_leader_is_replaced_and_then_follows_the_new_leader(web: Cluster)
 
 
 @pytest.mark.parametrize("direction", ["in", "out"])
+@pytest.mark.nightly
 def test_leader_with_a_one_way_network_is_replaced(web: Cluster, direction: str) -> None:
     old = web.leader()
     other = next(name for name in MANAGERS if name != old)
@@ -196,6 +201,7 @@ def test_leader_with_a_one_way_network_is_replaced(web: Cluster, direction: str)
 
 
 @pytest.mark.parametrize("direction", ["in", "out"])
+@pytest.mark.nightly
 def test_follower_with_a_one_way_network_does_not_replace_the_leader(web: Cluster, direction: str) -> None:
     leader, victim = web.leader(), web.follower()
     web.host(victim).cut(direction)

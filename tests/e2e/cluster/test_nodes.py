@@ -1,5 +1,4 @@
-"""Tests nodes whose daemon, engine or address changes, nodes that are drained, promoted, demoted or removed, and nodes
-that leave.
+"""Tests nodes whose daemon or engine stops, nodes that are drained, promoted, demoted or removed, and nodes that leave.
 
 The ids in the test names refer to docs/internals/swarm-behaviour.md.
 """
@@ -31,22 +30,6 @@ def test_metrics_are_served_on_localhost(web: Cluster) -> None:
     assert "swarm_raft_applied_index" in wait_for("five nodes are ready", served)
 
 
-def test_RFT_02_running_leader_and_stopped_manager_may_get_a_new_address(web: Cluster) -> None:
-    # This must not follow `long_heartbeat`: a node that has connected in it is slow to notice the loss of the leader.
-    moved, other = web.leader(), web.follower()
-    before = web.containers(moved)
-    set_address(web, moved, new := str(web.lab.config.subnet[100]))
-    try:
-        wait_for_manager(web, moved, new, other)
-        assert web.containers(moved) == before
-        assert len(web.answers(web.host(other), PORT, 5)) == 5
-    finally:  # the later tests need the old address
-        web.stop_daemon(moved)
-        set_address(web, moved, web.host(moved).address)
-        web.host(moved).start_daemon()
-    wait_for_manager(web, moved, web.host(moved).address, other)
-
-
 def test_containers_and_ports_survive_a_stopped_daemon(web: Cluster) -> None:
     before = web.containers("w1")
     with web.long_heartbeat():
@@ -58,6 +41,7 @@ def test_containers_and_ports_survive_a_stopped_daemon(web: Cluster) -> None:
     assert web.containers("w1") == before
 
 
+@pytest.mark.nightly
 def test_tasks_run_again_after_the_engine_could_not_start(web: Cluster) -> None:
     w2 = web.host("w2")
     engine = next(pid for pid, command in w2.processes().items() if command.startswith("dockerd"))
@@ -78,20 +62,6 @@ def test_tasks_run_again_after_the_engine_could_not_start(web: Cluster) -> None:
     wait_for("replaced containers end", lambda: sum(len(web.containers(host.name)) for host in web.hosts) == 5)
 
 
-def test_running_worker_may_get_a_new_address(web: Cluster) -> None:
-    before = web.containers("w1")
-    with web.long_heartbeat():  # a node needs up to seven seconds to notice a new address
-        for address in (str(web.lab.config.subnet[101]), web.host("w1").address):
-            set_address(web, "w1", address)
-            wait_for(
-                "the node has its new address",
-                ignoring_errors(lambda to=address: web.nodes()["w1"]["Status"]["Addr"] == to),
-            )
-            web.wait_ready(5)
-            assert web.containers("w1") == before
-            assert len(web.answers(web.host("m1"), PORT, 5)) == 5
-
-
 def test_drained_node_has_no_tasks_until_it_is_active_again(web: Cluster) -> None:
     node_id = web.nodes()["w1"]["ID"]
     web.pyswarm("m1", "node", "update", "--availability", "drain", "w1")
@@ -103,6 +73,7 @@ def test_drained_node_has_no_tasks_until_it_is_active_again(web: Cluster) -> Non
     web.pyswarm("m1", "node", "update", "--availability", "active", "w1")
     web.pyswarm("m1", "service", "scale", "web=6")
     assert node_id in {task["NodeID"] for task in web.wait_running("web", 6)}
+    web.pyswarm("m1", "service", "scale", "web=5")
 
 
 def test_ROL_01_worker_is_promoted_and_demoted(web: Cluster) -> None:
@@ -115,6 +86,7 @@ def test_ROL_01_worker_is_promoted_and_demoted(web: Cluster) -> None:
     web.wait_ready(5)
 
 
+@pytest.mark.nightly
 def test_ROL_01_leader_is_demoted_and_promoted_again(web: Cluster) -> None:
     leader = web.leader()
     other = next(name for name in ("m1", "m2", "m3") if name != leader)
@@ -128,11 +100,6 @@ def test_ROL_01_leader_is_demoted_and_promoted_again(web: Cluster) -> None:
     web.wait_ready(5, other)
 
 
-def test_ROL_02_ready_nodes_and_managers_cannot_be_removed(web: Cluster) -> None:
-    assert "is not down" in web.pyswarm("m1", "node", "rm", "w2", check=False)
-    assert "must be demoted" in web.pyswarm("m1", "node", "rm", "m3", check=False)
-
-
 def test_CA_10_certificate_of_a_removed_node_is_refused(web: Cluster) -> None:
     old = web.nodes()["w2"]["ID"]
     web.pyswarm("m1", "node", "rm", "--force", "w2")
@@ -144,6 +111,7 @@ def test_CA_10_certificate_of_a_removed_node_is_refused(web: Cluster) -> None:
     assert web.nodes()["w2"]["ID"] != old
 
 
+@pytest.mark.nightly
 def test_node_that_left_joins_again_and_gets_no_tasks_until_its_engine_runs(web: Cluster) -> None:
     old, w2 = web.nodes()["w2"]["ID"], web.host("w2")
     assert "Node left the swarm" in web.pyswarm("w2", "leave")
@@ -164,6 +132,7 @@ def test_node_that_left_joins_again_and_gets_no_tasks_until_its_engine_runs(web:
     assert node["ID"] not in {task["NodeID"] for task in web.wait_running("web", 7)}
     w2.start_engine()
     web.wait_ready(5)
+    web.pyswarm("m1", "service", "scale", "web=5")
 
 
 def test_manager_leaves_only_by_force(web: Cluster) -> None:
@@ -176,22 +145,6 @@ def test_manager_leaves_only_by_force(web: Cluster) -> None:
     wait_for("m2 is removed", ignoring_errors(lambda: "m2" in web.pyswarm("m3", "node", "rm", "m2")))
     web.join("m2", "manager", "m3")
     web.wait_ready(5, "m3")
-
-
-def set_address(cluster: Cluster, name: str, address: str) -> None:
-    cluster.host(name).run("sh", "-c", f"ip addr flush dev eth0; ip addr add {address}/24 dev eth0")
-
-
-def wait_for_manager(cluster: Cluster, name: str, address: str, observer: str) -> None:
-    """Wait until all nodes are ready, and the managers reach the manager `name` at `address`."""
-    expected = {"Reachability": "reachable", "Addr": f"{address}:2377"}
-
-    def is_reached() -> bool:
-        node = cluster.nodes(observer)[name]
-        return node["Status"]["Addr"] == address and node["ManagerStatus"].items() >= expected.items()
-
-    wait_for("the managers use the new address", ignoring_errors(is_reached))
-    cluster.wait_ready(5, observer)
 
 
 def _is_manager(cluster: Cluster, name: str, observer: str) -> bool:

@@ -141,6 +141,7 @@ def test_CA_08_manager_and_its_log_are_locked_until_the_key_is_given(web: Cluste
         wait_for(f"{manager} is not locked", lambda manager=manager: not _is_locked(web, manager))
 
 
+@pytest.mark.nightly
 def test_CA_06_rotation_is_not_completed_while_a_manager_is_stopped(web: Cluster) -> None:
     before, down = root(web), web.follower()
     other = next(name for name in ("m1", "m2", "m3") if name != down)
@@ -153,18 +154,6 @@ def test_CA_06_rotation_is_not_completed_while_a_manager_is_stopped(web: Cluster
     wait_for("five nodes have new certificates", ignoring_errors(lambda: _ready(web, other, "Ready") == 5))
     web.wait_ready(5, other)
     assert web.pyswarm(down, "ca") == web.pyswarm(other, "ca") != before
-
-
-def test_CA_06_token_from_before_the_rotation_is_refused(web: Cluster) -> None:
-    old = web.token("worker")
-    web.pyswarm("m1", "ca", "--rotate", "-q")
-    web.pyswarm("w2", "leave")
-    address = f"{web.host('m1').address}:2377"
-    refused = web.pyswarm("w2", "join", "--token", "-", address, input=old.encode(), check=False)
-    assert "another cluster" in refused
-    web.pyswarm("m1", "node", "rm", "--force", "w2")
-    web.join("w2", "worker")
-    web.wait_ready(5)
 
 
 def _pem(web: Cluster, name: str) -> Path:

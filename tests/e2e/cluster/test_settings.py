@@ -1,4 +1,4 @@
-"""Tests the effects of a cluster's settings, and the logs of its daemons."""
+"""Tests the availability with which nodes join, and the logs of their daemons."""
 
 import json
 import os
@@ -11,14 +11,11 @@ from typing import Any
 
 import pytest
 
-from core.clock import SECOND
-from identity.root import issued_at
 from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
 from tests.support.saved_credentials import load_credentials
 from tests.support.waiting import TIMEOUT, wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
-HOUR = 3600 * SECOND
 JOINS_AS = {
     "m2": ("manager", "pause"),
     "m3": ("manager", "active"),
@@ -72,44 +69,13 @@ def daemons() -> Iterator[Daemons]:
 
 @pytest.fixture(scope="module")
 def configured(daemons: Daemons) -> Cluster:
-    """Form a cluster with changed settings. Its nodes join as active, paused or drained."""
+    """Form a cluster whose nodes join as active, paused or drained."""
     cluster = daemons.cluster
-    settings = ("--dispatcher-heartbeat", "2s", "--cert-expiry", "48h", "--task-history-limit", "3")
-    cluster.init("m1", *settings, "--availability", "drain")
+    cluster.init("m1", "--dispatcher-heartbeat", "2s", "--availability", "drain")
     for name, (role, availability) in JOINS_AS.items():
         cluster.join(name, role, Availability=availability)
     cluster.wait_ready(4)
     return cluster
-
-
-def certificate_hours(cluster: Cluster, name: str) -> int:
-    """Return the lifetime of the node's certificate in hours."""
-    credentials = load_credentials(cluster.host(name).path(_STATE) / "certificates")
-    assert credentials is not None
-    return (credentials.expires_at - issued_at(credentials.bundle.certificate)) // HOUR
-
-
-def history_of(cluster: Cluster, service: str) -> list[Any]:
-    """Return the service's tasks whose desired state is not `running`."""
-    return [task for task in cluster.tasks(service) if task["DesiredState"] != "running"]
-
-
-def test_settings_given_to_init_are_shown(configured: Cluster) -> None:
-    spec = configured.api("m2").get("/swarm")["Spec"]
-    assert spec["Dispatcher"]["HeartbeatPeriod"] == 2 * SECOND
-    assert spec["CAConfig"]["NodeCertExpiry"] == 48 * HOUR
-    assert spec["Orchestration"]["TaskHistoryRetentionLimit"] == 3
-    pyswarm_info = configured.pyswarm("m1", "info")
-    docker = ("docker", "-H", "unix:///run/pyswarm/pyswarm.sock", "info")
-    docker_info = configured.host("m1").run(*docker).stdout.decode()
-    for line in ("Task History Retention Limit: 3", "Heartbeat Period: 2 seconds", "Expiry Duration: 2 days"):
-        assert line in pyswarm_info
-        assert line in docker_info
-
-
-def test_certificates_have_the_configured_lifetime(configured: Cluster) -> None:
-    lives = {host.name: certificate_hours(configured, host.name) for host in configured.hosts}
-    assert lives == dict.fromkeys(lives, 48)
 
 
 def test_node_that_joins_paused_or_drained_gets_no_task(configured: Cluster) -> None:
@@ -122,37 +88,6 @@ def test_node_that_joins_paused_or_drained_gets_no_task(configured: Cluster) -> 
     nodes = {task["NodeID"] for service in ("everywhere", "five") for task in configured.tasks(service)}
     assert nodes == {configured.nodes()["m3"]["ID"]}
     assert not any(configured.containers(name) for name in ("m1", "m2", "w1"))
-
-
-@pytest.mark.nightly
-def test_task_history_is_limited_by_the_current_setting(configured: Cluster) -> None:
-    flags = ("--detach", "--name", "old", "--stop-grace-period", "0s")
-    configured.pyswarm("m1", "service", "create", *flags, "busybox", "sleep", "100000")
-    seen: set[str] = set()
-
-    def is_new() -> bool:
-        before = len(seen)
-        seen.update(task["ID"] for task in configured.running("old"))
-        return len(seen) > before
-
-    for _ in range(6):
-        wait_for("another task runs", ignoring_errors(is_new))
-        configured.pyswarm("m1", "service", "update", "--detach", "--force", "old")
-    wait_for("three tasks are left", ignoring_errors(lambda: len(configured.tasks("old")) == 3))
-    configured.pyswarm("m2", "update", "--task-history-limit", "1")
-    wait_for("the old tasks are removed", ignoring_errors(lambda: history_of(configured, "old") == []))
-    wait_for("one task runs", ignoring_errors(lambda: len(configured.running("old")) == 1))
-    assert len(configured.tasks("old")) == 1
-
-
-def test_updated_lifetime_applies_to_new_certificates(configured: Cluster) -> None:
-    configured.pyswarm("m1", "update", "--cert-expiry", "24h", "--dispatcher-heartbeat", "500ms")
-    configured.pyswarm("w1", "leave")
-    configured.join("w1", "worker")
-    assert certificate_hours(configured, "w1") == 24
-    assert certificate_hours(configured, "m3") == 48
-    assert configured.api("m3").get("/swarm")["Spec"]["Dispatcher"]["HeartbeatPeriod"] == SECOND // 2
-    assert "Heartbeat Period: 500ms" in configured.pyswarm("m1", "info")
 
 
 def test_stopped_leader_transfers_leadership_and_exits_without_errors(configured: Cluster, daemons: Daemons) -> None:

@@ -18,6 +18,7 @@ from core.settings.routes import ROUTER_NAME
 from manager.state.backup.sealed import unseal
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.tools.dev import Host
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.containers import ECHO, SERVER, Container, Talk, containers
 from tests.support.lab.encrypted_traffic import captured, stream
@@ -244,6 +245,7 @@ def test_rotation_under_load_breaks_no_connection(cluster: Cluster, down: str) -
 
 
 @pytest.mark.nightly
+@spoils_fixtures
 def test_removed_node_is_cut_off_although_it_keeps_its_key(cluster: Cluster) -> None:
     *others, removed = containers(cluster, "server", 3)
     with ExitStack() as stack:

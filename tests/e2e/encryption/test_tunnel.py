@@ -17,6 +17,7 @@ from core.linux.nftables import Nftables
 from core.model import NetworkPeer
 from core.model.tunnels import PORT, USERSPACE, Tunnel
 from core.ports import DATA_PATH_PORT
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.encryption import MARKER, arrives, vxlan_frame
 from tests.support.system.apt import install
 from tests.support.system.namespaces import run, udp_client, udp_server
@@ -159,6 +160,7 @@ def test_removed_node_cannot_use_its_key_and_finds_its_peer_unreachable(
 
 @pytest.mark.nightly
 @pytest.mark.parametrize(("version", "mtu"), [(6, 1370), (4, 1390)], ids=["IPv6 nodes", "IPv4 nodes"])
+@spoils_fixtures
 def test_packet_of_the_full_mtu_is_not_fragmented(world: World, version: int, mtu: int) -> None:
     for number, node in world.nodes.items():
         node.host.ip(f"address replace fd55::{number}/64 dev eth0 nodad")
@@ -179,6 +181,7 @@ def test_packet_of_the_full_mtu_is_not_fragmented(world: World, version: int, mt
     )
 
 
+@spoils_fixtures
 def test_conversion_loses_no_datagram_of_the_full_size(world: World) -> None:
     with world.stream(SECRET, 1, 2) as session:  # the leader, too, waits for the handshakes
         session.wait()
@@ -193,6 +196,7 @@ def test_conversion_loses_no_datagram_of_the_full_size(world: World) -> None:
 
 
 @pytest.mark.nightly
+@spoils_fixtures
 def test_node_behind_a_nat_sends_keepalives_and_is_reached_at_another_port(world: World) -> None:
     node, key = world.nodes[2], world.tunnels[1].key
     node.address = "192.168.55.200"  # no host has this address, so node 1 must learn the endpoint

@@ -19,6 +19,7 @@ from identity.files import Locked
 from pyswarm.client.connection import Client
 from pyswarm.daemon.node.keychain import load_keychain
 from pyswarm.tools.dev.init import ENGINE_SOCKET
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import HOST_NETWORK, LONG_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.servers.versions import RELEASE_0_2, unpack
 from tests.support.waiting import wait_for
@@ -146,9 +147,13 @@ def test_label_selects_the_engine(hosts: Cluster) -> None:
     assert "pyswarm's API" not in create(hosts, "plain", "w1", ["docker"], "--container-label", f"{LABEL}=engine")
     (task,) = hosts.wait_running("plain", 1)
     assert mounted(hosts, "w1", task, "docker").samefile(hosts.host("w1").path(ENGINE_SOCKET))
+    hosts.pyswarm("m1", "service", "rm", "plain")
+    container = task["Status"]["ContainerStatus"]["ContainerID"]
+    wait_for("the container has ended", lambda: container not in hosts.containers("w1"))
 
 
 def test_calls_wait_for_a_killed_daemon_and_the_task_keeps_running(hosts: Cluster) -> None:
+    states = {each["ID"]: each["Status"]["State"] for each in hosts.tasks("tool")}
     (task,) = hosts.running("tool")
     kill_daemon(hosts, "m1")
     hosts.host("m1").run("rm", "-r", "/run/pyswarm")
@@ -156,7 +161,7 @@ def test_calls_wait_for_a_killed_daemon_and_the_task_keeps_running(hosts: Cluste
         calls = [pool.submit(service_names, client(hosts, "m1", task, target)) for target in SOURCES]
         hosts.start_daemons("m1")
         assert all("tool" in call.result() for call in calls)
-    assert [(each["ID"], each["Status"]["State"]) for each in hosts.tasks("tool")] == [(task["ID"], "running")]
+    assert {each["ID"]: each["Status"]["State"] for each in hosts.tasks("tool")} == states
 
 
 def test_task_is_replaced_if_its_socket_is_lost(hosts: Cluster) -> None:
@@ -182,6 +187,8 @@ def test_locked_manager_answers_with_its_error_and_keeps_the_socket(hosts: Clust
         api.get("/services")
     hosts.pyswarm("m1", "unlock", input=key.encode())
     assert "tool" in wait_for("the manager answers", ignoring_errors(lambda: service_names(api)))
+    hosts.pyswarm("m1", "update", "--autolock=false")
+    wait_for("the key on disk is not encrypted", lambda: not is_encrypted(hosts, "m1"))
 
 
 def is_encrypted(cluster: Cluster, node: str) -> bool:
@@ -202,6 +209,7 @@ def test_info_names_an_engine_in_swarm_mode_until_it_leaves_that_swarm(hosts: Cl
     assert "Swarm: active" in info
 
 
+@spoils_fixtures
 def test_leave_ends_the_holder_processes(hosts: Cluster) -> None:
     assert holders(hosts, "w1")
     hosts.pyswarm("w1", "leave")

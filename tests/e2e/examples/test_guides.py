@@ -75,7 +75,7 @@ class LabReader(Reader):
 
         An event may also check a claim, or stand in for a schedule. A step that a reader needs belongs in the guide.
         """
-        version, w1 = (self.shop / "version").write_text, self._cluster.host("w1")
+        version = (self.shop / "version").write_text
         return {
             "deploy": {
                 "Deploy a change": partial(version, "2"),
@@ -84,8 +84,8 @@ class LabReader(Reader):
             },
             "ci": {"Give the pipeline access": partial(version, "5")},
             "firewalls-and-cdns": {
-                "Open the ports": partial(w1.run, "nft", CLOSED_PORT),
-                "Check them": partial(w1.run, "nft", "delete table ip provider"),
+                "Open the ports": partial(self._run_nft, CLOSED_PORT),
+                "Check them": partial(self._run_nft, "delete table ip provider"),
             },
             "recovery": {
                 "Undo a mistake in the data": partial(self.do, "pyswarm exec shop_web ./sql 'delete from orders'"),
@@ -102,6 +102,9 @@ class LabReader(Reader):
                 "After the loss of all servers": self._reinstall_servers,
             },
         }
+
+    def _run_nft(self, command: str) -> None:
+        self._cluster.host("w1").run("nft", command)
 
     def _prepare_move(self) -> None:
         """Add a row that no migration creates, and provide the base image of the example."""
@@ -160,7 +163,8 @@ def reader(tmp_path: Path, guides: tuple[str, ...]) -> Iterator[LabReader]:
     build_images("postgres")
     laptop = Laptop(tmp_path)
     disk_size = 8 << 30 if FAILOVER[0] in guides else 0
-    with userspace_wireguard(), new_hosts(3, 1, disk_size=disk_size) as cluster, ExitStack() as stack:
+    workers = 0 if guides == GUIDES[:1] else 1
+    with userspace_wireguard(), new_hosts(3, workers, disk_size=disk_size) as cluster, ExitStack() as stack:
         load_images(cluster, {host.name: ["postgres"] for host in cluster.hosts})
         cluster.start_daemons(*(host.name for host in cluster.hosts))
         for host in cluster.hosts:

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from pyswarm.common.socket_path import DEFAULT_SOCKET
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import Cluster, fetch, ignoring_errors, new_hosts
 from tests.support.lab.native_hosts import CONTAINERS, create, ended, leftovers, monitors, outcome
 from tests.support.processes import dying_daemon
@@ -112,6 +113,7 @@ def test_container_serves_through_a_restart_and_its_health_is_checked_again(two:
 
 
 @pytest.mark.nightly
+@spoils_fixtures
 def test_leave_removes_the_containers_and_keeps_the_volumes(two: Cluster) -> None:
     host = two.host("w1")
     flags = ("--mount=source=kept,target=/data", "--stop-grace-period=0s")

@@ -1,4 +1,4 @@
-"""Networks between both kinds of node. The last test removes the native nodes.
+"""Networks between both kinds of node.
 
 m1 has an engine. w1 has none, and has a firewall and a stub resolver. w2 uses the native executor beside a running
 engine. w3 is outside the cluster: it is a client, and the DNS server of all hosts.
@@ -16,6 +16,7 @@ import pytest
 from core.settings.routes import ROUTER_NAME
 from pyswarm.tools.dev import Host
 from pyswarm.tools.dev.hardened import REAL_SERVERS
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.containers import ANSWER, ECHO, SERVER, Container, Talk, python, task_containers
 from tests.support.lab.encrypted_traffic import address_of, captured, in_container, on_host
@@ -256,6 +257,7 @@ def test_connections_and_ports_outlive_the_daemon_and_a_flushed_firewall(cluster
 
 
 @pytest.mark.nightly
+@spoils_fixtures
 def test_leaving_node_removes_its_links_and_rules(cluster: Cluster) -> None:
     for name in NATIVE:
         cluster.pyswarm(name, "leave")

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.containers import ANSWER, SERVER, Container, containers
 from tests.support.waiting import wait_for
@@ -109,6 +110,7 @@ def test_container_is_connected_and_disconnected_while_it_runs(back: Cluster) ->
     docker(back, "w1", "run", "--rm", "--network", "back", "--ip", "10.9.0.77", "busybox", "true")
 
 
+@pytest.mark.nightly
 def test_info_names_a_container_whose_queries_go_to_the_stub_resolver(back: Cluster) -> None:
     docker(back, "m1", "network", "create", "mine")
     for name, flags in (("stubbed", ()), ("advised", ("--dns", "10.0.0.2"))):
@@ -122,6 +124,7 @@ def test_info_names_a_container_whose_queries_go_to_the_stub_resolver(back: Clus
     wait_for("the warning ends", lambda: "stubbed" not in back.pyswarm("m1", "info"))
 
 
+@pytest.mark.nightly
 def test_project_of_docker_compose_uses_the_network(back: Cluster) -> None:
     host = back.host("w2")
 
@@ -139,6 +142,7 @@ def test_project_of_docker_compose_uses_the_network(back: Cluster) -> None:
     compose("down", "--timeout", "0")
 
 
+@pytest.mark.nightly
 def test_testcontainers_library_deploys_a_stack_and_joins_its_network(back: Cluster) -> None:
     options = ("-c", "/dev/null", "-p", "no:cacheprovider", "-k", "stack")
     pytest_command = (sys.executable, "-m", "pytest", *options, str(CLIENTS / "testcontainers_cases.py"))
@@ -146,6 +150,7 @@ def test_testcontainers_library_deploys_a_stack_and_joins_its_network(back: Clus
     assert b"1 passed" in done.stdout, done.stdout.decode()
 
 
+@pytest.mark.nightly
 def test_address_is_released_if_the_container_is_removed_while_the_daemon_is_down(back: Cluster) -> None:
     back.pyswarm("m1", "network", "create", "--attachable", "front")
     for name in ("first", "second"):
@@ -166,6 +171,7 @@ def test_network_that_is_not_attachable_is_refused_with_the_message_of_docker(ba
     assert "network nosuch not found" in docker(back, "w1", "run", "--network", "nosuch", "busybox", check=False)
 
 
+@spoils_fixtures
 def test_containers_are_disconnected_when_their_node_leaves(back: Cluster) -> None:
     back.pyswarm("m1", "network", "create", "--attachable", "last")
     run(back, "w2", "left", "--network", "last")

@@ -18,7 +18,7 @@ RULE = f"DOCKER-USER -i eth0 -p tcp -m conntrack --ctorigdstport {PORT} -j REJEC
 RESTART = "run `systemctl restart docker`"
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def cluster() -> Iterator[Cluster]:
     with new_hosts(managers=1, workers=0) as hosts:
         hosts.form()
@@ -41,12 +41,18 @@ def reaches_service(cluster: Cluster) -> bool:
     )
 
 
-def test_changes_of_the_engine_are_no_repairs(cluster: Cluster) -> None:
+def test_only_reloads_of_the_firewall_are_repaired_and_the_rules_of_the_administrator_hold(cluster: Cluster) -> None:
+    change_networks_of_the_engine(cluster)
+    reload_with_a_rule_of_the_administrator(cluster)
+    flush_and_restart_the_engine(cluster)
+
+
+def change_networks_of_the_engine(cluster: Cluster) -> None:
     sh(cluster, "docker network create own; docker network rm own")
     assert "another program" not in cluster.pyswarm("m1", "info")
 
 
-def test_rule_of_the_administrator_holds_after_a_reload(cluster: Cluster) -> None:
+def reload_with_a_rule_of_the_administrator(cluster: Cluster) -> None:
     address = cluster.host("m1").address
     sh(cluster, f"iptables -I {RULE}; iptables-save | grep -v PYSWARM | iptables-restore")
     wait_for("the repair", lambda: "chains in iptables" in cluster.pyswarm("m1", "info"), SOON)
@@ -55,7 +61,7 @@ def test_rule_of_the_administrator_holds_after_a_reload(cluster: Cluster) -> Non
     assert fetch(address, PORT)
 
 
-def test_flush_is_repaired_and_reported_until_the_engine_restarts(cluster: Cluster) -> None:
+def flush_and_restart_the_engine(cluster: Cluster) -> None:
     host = cluster.host("m1")
     sh(cluster, "nft flush ruleset")
     wait_for("the name and the virtual IP work", lambda: reaches_service(cluster), SOON)

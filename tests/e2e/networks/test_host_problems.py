@@ -10,6 +10,7 @@ import pytest
 
 from core.model import NetworkPeer, NetworkSettings, Subnet
 from core.ports import DATA_PATH_PORT
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import CONFIG, Cluster, ignoring_errors, needs_plain_networks, new_hosts
 from tests.support.system.namespaces import Hosts, Namespace, run, udp_server
 from tests.support.waiting import wait_for
@@ -149,6 +150,7 @@ def test_networks_do_not_overlap_with_the_subnets_of_a_host(cluster: Cluster) ->
     assert f"the host of node m1 is connected to {CONFIG.subnet}" in refused
 
 
+@pytest.mark.nightly
 def test_commands_show_a_network_that_overlaps_with_a_new_subnet_of_the_host(cluster: Cluster) -> None:
     cluster.pyswarm("m1", "network", "create", "front")
     (network,) = cluster.api("m1").get("/networks", {"filters": {"name": {"front": True}}})
@@ -169,6 +171,8 @@ def test_check_recognises_a_running_manager(cluster: Cluster) -> None:
     assert shown.count(" uses port ") == shown.count(" uses port UDP 4789") == 1
 
 
+@pytest.mark.nightly
+@spoils_fixtures
 def test_commands_show_a_missing_kernel_module(cluster: Cluster) -> None:
     host = cluster.host("m1")
     cluster.stop_daemon("m1")

@@ -63,6 +63,7 @@ def test_names_resolve_to_ipv6_addresses(pair: Cluster) -> None:
     assert virtual_ip(pair) in containers(pair, "client", 2)[1].resolve("web")
 
 
+@pytest.mark.nightly
 def test_service_is_reachable_after_a_restart_of_the_engine(pair: Cluster) -> None:
     host = pair.host("w1")
     (engine,) = [pid for pid, command in host.processes().items() if command.startswith("dockerd")]

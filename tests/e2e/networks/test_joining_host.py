@@ -92,6 +92,7 @@ def test_default_route_does_not_lead_into_an_internal_network_with_ipv6(cluster:
     assert container.run("(ip route; ip -6 route) | grep default | cut -d' ' -f3") == [gateway]
 
 
+@pytest.mark.nightly
 def test_exception_in_the_set_up_of_a_network_is_shown_until_it_ends(cluster: Cluster) -> None:
     host, text = cluster.host("w1"), "internal error (JSONDecodeError"
     host.run("sh", "-c", BREAK_IP)
@@ -111,6 +112,7 @@ def test_exception_in_the_set_up_of_a_network_is_shown_until_it_ends(cluster: Cl
     assert "Err" not in task["Status"]
 
 
+@pytest.mark.nightly
 def test_node_has_networks_after_a_start_that_failed_at_first(cluster: Cluster) -> None:
     cluster.stop_daemon("w1")
     cluster.host("w1").run("ip", "link", "delete", "vpn")

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from pyswarm.tools.dev import Host
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
 from tests.support.lab.containers import ANSWER, SERVER, Container, containers, python
 from tests.support.lab.name_lookups import ASK, SERVE, Question, Reply, name_server, replies
@@ -86,12 +87,10 @@ def hosts() -> Iterator[Cluster]:
         with name_server(outside.command(*python(SERVE, outside.address, QUERIES))):
             outside.path(QUERIES).touch()
             outside.run("docker", "swarm", "init", "--advertise-addr", outside.address)
-            outside.run("docker", "network", "create", "--driver", "overlay", "back")
             found.form(hosts=found.hosts[:2])
             found.pyswarm("m1", "network", "create", "--attachable", "back")
             found.pyswarm("m1", "network", "create", "--attachable", "--internal", "--ipv6", "inside")
             for name, flags in COMPARED.items():
-                outside.run("docker", "service", "create", "-d", "--no-resolve-image", "--name", name, *flags, *SLEEP)
                 # The engine itself answers for the containers of its own node.
                 create(found, name, *flags, *(HERE if name == "client" else THERE), *SLEEP)
             create(found, "server", "--network", "back", *THERE, *SERVER)
@@ -100,6 +99,12 @@ def hosts() -> Iterator[Cluster]:
 
 def create(cluster: Cluster, name: str, *arguments: str) -> None:
     cluster.pyswarm("m1", "service", "create", "--detach", "--no-resolve-image", "--name", name, *arguments)
+
+
+def create_in_swarm(host: Host) -> None:
+    host.run("docker", "network", "create", "--driver", "overlay", "back")
+    for name, flags in COMPARED.items():
+        host.run("docker", "service", "create", "-d", "--no-resolve-image", "--name", name, *flags, *SLEEP)
 
 
 def running(cluster: Cluster, service: str) -> Container:
@@ -151,9 +156,11 @@ def described(host: Host, *docker: str) -> tuple[dict[str, str], dict[str, str]]
     return values, {address: word for word, address in addresses.items()}
 
 
-@pytest.mark.parametrize("product", ["pyswarm", "Docker Swarm"])
+@pytest.mark.parametrize("product", ["pyswarm", pytest.param("Docker Swarm", marks=pytest.mark.nightly)])
 def test_each_kind_of_query_gets_the_reply_in_the_table(hosts: Cluster, product: str) -> None:
     host, docker = (hosts.host("m1"), DOCKER) if product == "pyswarm" else (hosts.host("w2"), ("docker",))
+    if product == "Docker Swarm":
+        create_in_swarm(host)
     values, words = described(host, *docker)
     words[hosts.host("w2").address] = "outside"
     client = Container(host, values["client"])
@@ -173,6 +180,7 @@ def test_each_kind_of_query_gets_the_reply_in_the_table(hosts: Cluster, product:
     assert (cut.truncated, whole.truncated, len(whole.values)) == (True, False, 1)
 
 
+@pytest.mark.nightly
 def test_long_list_of_addresses_is_truncated_over_udp_and_complete_over_tcp(hosts: Cluster) -> None:
     alias = ".".join(["a" * 60] * 4)
     for number in range(16):
@@ -184,6 +192,7 @@ def test_long_list_of_addresses_is_truncated_over_udp_and_complete_over_tcp(host
     hosts.pyswarm("m1", "service", "rm", *(f"many{number}" for number in range(16)))
 
 
+@pytest.mark.nightly
 def test_short_names_resolve_with_search_domains_and_ndots(hosts: Cluster) -> None:
     """The C library of busybox resolves the names."""
     options = {"search": ("--dns-search", "corp"), "five": ("--dns-option", "ndots:5", "--dns-search", "corp")}
@@ -255,6 +264,7 @@ def test_health_check_reaches_its_own_task_by_the_name_of_the_service(hosts: Clu
         wait_for("the task is healthy", lambda client=client: client.reached(targets) == targets)
 
 
+@pytest.mark.nightly
 def test_multicast_stays_on_one_node(hosts: Cluster) -> None:
     script = """if True:
         import socket, sys
@@ -317,14 +327,16 @@ def test_no_connection_leaves_an_internal_network(hosts: Cluster, closed: dict[s
         assert running(hosts, "client").reached([(host.address, 8080)])
 
 
-def test_container_with_another_network_looks_up_outside_names(hosts: Cluster, closed: dict[str, Container]) -> None:
+def test_container_with_another_network_looks_up_outside_names(hosts: Cluster) -> None:
     host = hosts.host("m1")
     host.run(*DOCKER, "network", "create", "local")
-    for name, network in (("c1", "local"), ("c2", "back")):
+    for name, network, flags in (("c5", "local", ()), ("c6", "back", ("--dns", hosts.host("w2").address))):
+        client = attached(hosts, name, "--network", "inside", *flags)
         host.run(*DOCKER, "network", "connect", network, name)
-        assert ask(closed[name], Question("www.example"))[0].forwarded
+        assert ask(client, Question("www.example"))[0].forwarded
 
 
+@pytest.mark.nightly
 def test_dns_server_in_the_own_network_is_asked(hosts: Cluster) -> None:
     """The server is on another node, and comes before a server outside."""
     create(hosts, "resolver", "--network", "inside", *THERE, *SLEEP)
@@ -343,6 +355,8 @@ def test_dns_server_in_the_own_network_is_asked(hosts: Cluster) -> None:
             assert [reply.values for reply in found] == [[address], [address], [virtual_ip]]
 
 
+@pytest.mark.nightly
+@spoils_fixtures
 def test_chosen_dns_servers_are_asked_after_the_daemon_restarts(hosts: Cluster) -> None:
     """The server is chosen with `--dns` for an attached container, and in the engine's settings for a task."""
     other = hosts.host("w1")

@@ -16,6 +16,7 @@ from ingress.plan import START_TIME
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.tools.dev import Host
 from tests.support.commands.pyswarm_here import pyswarm
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.containers import ANSWER, ASK, ECHO, SERVER, TIMED_OUT, Talk, containers
 from tests.support.waiting import wait_for
@@ -252,6 +253,7 @@ def test_removed_links_and_rules_are_restored(back: Cluster) -> None:
     wait_for("the host has all links and rules again", lambda: not state(host) ^ before)
 
 
+@pytest.mark.nightly
 def test_connections_continue_while_the_engine_restarts_with_live_restore(back: Cluster) -> None:
     """Containers cannot resolve names meanwhile, because their DNS queries go through the engine."""
     host = back.host("w1")
@@ -287,6 +289,7 @@ def test_task_reports_that_its_network_overlaps_with_a_subnet_of_the_host(back: 
     manage(back, "network", "rm", "wide")
 
 
+@pytest.mark.nightly
 def test_new_tasks_connect_after_a_node_loses_power(back: Cluster) -> None:
     """Only connections to the tasks of the lost node fail."""
     lost = back.host("w2")
@@ -300,12 +303,18 @@ def test_new_tasks_connect_after_a_node_loses_power(back: Cluster) -> None:
     assert containers(back, "client", 3)[-1].ask("db", 40) == short_ids(back, "db")
 
 
-def test_leaving_node_removes_all_links_routes_and_rules(back: Cluster, clean: set[str]) -> None:
+@spoils_fixtures
+def test_leaving_node_and_removed_networks_leave_nothing_on_the_hosts(back: Cluster, clean: set[str]) -> None:
+    leave_with_w1(back, clean)
+    remove_services_and_networks(back)
+
+
+def leave_with_w1(back: Cluster, clean: set[str]) -> None:
     back.pyswarm("w1", "leave")
     assert state(back.host("w1")) ^ clean == set()
 
 
-def test_host_deletes_a_removed_network_when_the_last_task_in_it_has_stopped(back: Cluster) -> None:
+def remove_services_and_networks(back: Cluster) -> None:
     with pytest.raises(AssertionError, match="in use"):
         manage(back, "network", "rm", "back")
     manage(back, "service", "rm", "db", "round", "empty", "client", "stranger", "closed")

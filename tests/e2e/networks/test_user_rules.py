@@ -24,6 +24,7 @@ from tests.e2e.networks.firewall_host import (
     engine_28,
     engine_nftables,
 )
+from tests.support.fixtures import spoils_fixtures
 from tests.support.system.namespaces import run
 from tests.support.waiting import wait_for
 from worker.network import engine_firewall
@@ -179,6 +180,7 @@ def test_table_in_the_manual_closes_a_port_for_the_kernel_and_the_relay(node: Fi
     assert [node.is_open(port) for port in (FORWARDED, RELAYED)] == [True, True]
 
 
+@spoils_fixtures
 def test_nothing_is_left_in_iptables_after_removal(node: FirewallHost) -> None:
     load(node, "iptables-nft", engine_20(RESET))
     node.settle()

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import Cluster
 from tests.support.lab.shop import HOST, SERVE, Requests, Shop, cgi, safe_cluster, script, steady_requests, web
 from tests.support.waiting import wait_for
@@ -149,6 +150,7 @@ def test_proxy_that_resolves_once_finds_a_backend_that_has_come_back(shop: Shop)
 
 
 @pytest.mark.nightly
+@spoils_fixtures
 def test_first_release_fails_if_its_published_port_never_opens(cluster: Cluster, shop: Shop) -> None:
     cluster.shorten_waits()
     deaf = web("1", "echo the database refuses the password; exec sleep 3600", ports=[f"{PORT}:80"])

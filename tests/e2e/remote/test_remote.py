@@ -5,6 +5,7 @@ import signal
 
 import pytest
 
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import fetch
 from tests.support.system.ssh import Laptop
 from tests.support.waiting import wait_for
@@ -48,6 +49,7 @@ def test_streams_work_with_one_login_each_and_leave_no_process(cluster, web, lap
         assert m1.logins == 3
 
 
+@spoils_fixtures
 def test_node_add_makes_a_host_ready_and_a_second_call_changes_nothing(cluster, laptop):
     cluster.pyswarm("w2", "leave")
     cluster.pyswarm("m1", "node", "rm", "--force", "w2")
@@ -74,6 +76,8 @@ def test_node_add_makes_a_host_ready_and_a_second_call_changes_nothing(cluster, 
     assert laptop.processes() == []
 
 
+@pytest.mark.nightly
+@spoils_fixtures
 def test_node_add_and_explain_name_a_udp_port_that_a_firewall_outside_the_hosts_closes(cluster, laptop):
     def said(name, *command):
         return " ".join(cluster.pyswarm(name, *command, check=False).split())

@@ -13,6 +13,7 @@ import pytest
 
 from pyswarm.tools.dev import Host
 from tests.support.data.passwords import BCRYPT, TWO
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import CONFIG, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.routes import create_backend, curl, wait_for_status
 from tests.support.servers.pebble import Pebble, run_pebble, serial_numbers, served
@@ -184,6 +185,7 @@ def test_a_new_leader_keeps_the_backoff_after_a_failed_validation(cluster):
 
 
 @pytest.mark.nightly
+@spoils_fixtures
 def test_a_wildcard_is_validated_by_a_job_also_if_the_leader_dies_with_the_job(cluster):
     def jobs(manager: str) -> list[str]:
         names = [service["Spec"]["Name"] for service in cluster.api(manager).get("/services")]

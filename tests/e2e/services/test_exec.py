@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import HOST_NETWORK, PYSWARM, Cluster, ignoring_errors
 from tests.support.waiting import wait_for
 
@@ -78,9 +79,10 @@ def test_command_runs_in_a_container_on_another_node(cluster: Cluster) -> None:
 
 
 def test_daemon_logs_the_user_and_the_program_but_not_what_was_typed(cluster: Cluster) -> None:
-    secret = b"correct-horse"
+    secret, file = b"correct-horse", cluster.host("m1").path("/var/log/pyswarm.log")
+    before = file.stat().st_size
     assert Session(cluster, "m1", "cat").echo(secret + b"\n") == secret + b"\n"
-    log = Path(cluster.host("m1").path("/var/log/pyswarm.log")).read_bytes()
+    log = file.read_bytes()[before:]
     (line,) = [line for line in log.splitlines() if b"program=cat" in line]
     assert b"user=root" in line
     assert b"node=w1" in line
@@ -88,6 +90,7 @@ def test_daemon_logs_the_user_and_the_program_but_not_what_was_typed(cluster: Cl
         assert secret not in Path(cluster.host(host).path("/var/log/pyswarm.log")).read_bytes()
 
 
+@pytest.mark.nightly
 def test_session_goes_on_when_the_leader_changes(cluster: Cluster) -> None:
     leader, follower = cluster.leader(), cluster.follower()
     session = Session(cluster, follower, "cat")
@@ -108,6 +111,7 @@ def test_program_ends_with_its_client(cluster: Cluster) -> None:
     wait_for("the program has ended", lambda: not runs(cluster, LONG))
 
 
+@pytest.mark.nightly
 def test_program_ends_when_the_nodes_daemon_was_killed(cluster: Cluster) -> None:
     session = begin(cluster, "m1")
     os.kill(cluster.daemon("w1"), signal.SIGKILL)
@@ -119,6 +123,8 @@ def test_program_ends_when_the_nodes_daemon_was_killed(cluster: Cluster) -> None
     cluster.wait_ready(5)
 
 
+@pytest.mark.nightly
+@spoils_fixtures
 def test_program_ends_when_its_node_is_cut_off(cluster: Cluster) -> None:
     session = begin(cluster, "m1")
     cluster.host("w1").cut()

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import HOST_NETWORK, Cluster, ignoring_errors
 from tests.support.waiting import wait_for
 
@@ -118,6 +119,7 @@ def test_data_of_a_secret_is_not_in_logs_or_output_or_arguments(app: Cluster) ->
     assert HIDDEN not in processes
 
 
+@pytest.mark.nightly
 def test_container_keeps_its_files_if_the_agent_restarts_while_the_managers_are_unreachable(app: Cluster) -> None:
     before = container_of(app, "app")
     app.host("w1").cut()
@@ -137,40 +139,16 @@ def test_container_keeps_its_files_if_the_agent_restarts_while_the_managers_are_
     wait_for("only the new task's mount is left", has_mounts(app, "w1", 1))
 
 
-def test_updated_secret_is_rolled_out_and_rolled_back(app: Cluster) -> None:
-    first = container_of(app, "app")
-    app.pyswarm("m1", "secret", "update", "password", "-", input=NEWER.encode())
-
-    def reads(data: str) -> Callable[[], bool]:
-        return ignoring_errors(lambda: in_container(app, "w1", "app", "cat", "/run/secrets/password") == data)
-
-    wait_for("the container has the new data", reads(NEWER))
-    assert container_of(app, "app") != first
-    wait_for("w1 has one mount", has_mounts(app, "w1", 1))
-    assert app.api("m1").get("/secrets/password")["Revision"] == 2
-    app.pyswarm("m1", "service", "rollback", "app")
-    wait_for("the container has the old data", reads(HIDDEN))
-    refused = app.pyswarm("m1", "secret", "rm", "password", check=False)
-    assert "in use by the following service: app" in refused
-
-
 def test_template_is_expanded_on_the_tasks_node(app: Cluster) -> None:
-    text = b'{{.Node.Hostname}} {{env "MODE"}} {{secret "password"}}'
+    app.pyswarm("m1", "secret", "create", "changed", "-", input=HIDDEN.encode())
+    app.pyswarm("m1", "secret", "update", "changed", "-", input=NEWER.encode())
+    text = b'{{.Node.Hostname}} {{env "MODE"}} {{secret "changed"}}'
     app.pyswarm("m1", "config", "create", "--template-driver", "golang", "greeting", "-", input=text)
-    create(app, "tmpl", "w2", "--secret", "password", "--config", "greeting", "--env", "MODE=fast")
+    create(app, "tmpl", "w2", "--secret", "changed", "--config", "greeting", "--env", "MODE=fast")
     assert in_container(app, "w2", "tmpl", "cat", "/greeting") == f"w2 fast {NEWER}"
     app.pyswarm("m1", "service", "rm", "tmpl")
     wait_for("w2 has no mount", has_mounts(app, "w2"))
-
-
-def test_removed_service_leaves_no_mount_and_no_container(app: Cluster) -> None:
-    container = container_of(app, "app")
-    app.pyswarm("m1", "service", "rm", "app")
-    wait_for("w1 has no mount", has_mounts(app, "w1"))
-    wait_for("the container is removed", lambda: container not in app.containers("w1"))
-    app.pyswarm("m1", "secret", "rm", "password")
-    app.pyswarm("m1", "config", "rm", "settings")
-    assert app.api("m1").get("/secrets") == []
+    app.pyswarm("m1", "secret", "rm", "changed")
 
 
 STACK = """
@@ -185,6 +163,7 @@ secrets: {word: {file: ./word}}
 RUN = "trap 'exit 0' TERM; while :; do sleep 0.1; done"
 
 
+@pytest.mark.nightly
 def test_failed_deployment_restores_the_earlier_secret_and_a_removed_stack_can_be_deployed_again(
     cluster: Cluster, tmp_path: Path
 ) -> None:
@@ -213,5 +192,41 @@ def test_node_has_no_secrets_after_it_has_left(app: Cluster) -> None:
     assert len(mounts(app, "w2")) == 1
     app.pyswarm("w2", "leave")
     assert has_mounts(app, "w2")()
+    app.pyswarm("m1", "service", "rm", "last")
+    app.pyswarm("m1", "secret", "rm", "last")
     app.pyswarm("m1", "node", "rm", "--force", "w2")
     app.join("w2", "worker")
+    app.wait_ready(5)
+
+
+@spoils_fixtures
+def test_secret_is_updated_and_rolled_back_and_its_removed_service_leaves_nothing(app: Cluster) -> None:
+    update_and_roll_back(app)
+    remove_service_and_files(app)
+
+
+def update_and_roll_back(app: Cluster) -> None:
+    first = container_of(app, "app")
+    app.pyswarm("m1", "secret", "update", "password", "-", input=NEWER.encode())
+
+    def reads(data: str) -> Callable[[], bool]:
+        return ignoring_errors(lambda: in_container(app, "w1", "app", "cat", "/run/secrets/password") == data)
+
+    wait_for("the container has the new data", reads(NEWER))
+    assert container_of(app, "app") != first
+    wait_for("w1 has one mount", has_mounts(app, "w1", 1))
+    assert app.api("m1").get("/secrets/password")["Revision"] == 2
+    app.pyswarm("m1", "service", "rollback", "app")
+    wait_for("the container has the old data", reads(HIDDEN))
+    refused = app.pyswarm("m1", "secret", "rm", "password", check=False)
+    assert "in use by the following service: app" in refused
+
+
+def remove_service_and_files(app: Cluster) -> None:
+    container = container_of(app, "app")
+    app.pyswarm("m1", "service", "rm", "app")
+    wait_for("w1 has no mount", has_mounts(app, "w1"))
+    wait_for("the container is removed", lambda: container not in app.containers("w1"))
+    app.pyswarm("m1", "secret", "rm", "password")
+    app.pyswarm("m1", "config", "rm", "settings")
+    assert app.api("m1").get("/secrets") == []

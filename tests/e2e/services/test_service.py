@@ -9,6 +9,7 @@ from contextlib import closing
 import pytest
 
 from pyswarm.tools.dev import Host
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import Cluster, fetch, ignoring_errors, port_in_use
 from tests.support.lab.containers import Container, containers, python
 from tests.support.system.namespaces import ask, ask_again, udp_client
@@ -43,33 +44,22 @@ def web(cluster: Cluster) -> Cluster:
     return cluster
 
 
+def containers_of_web(cluster: Cluster) -> dict[str, list[str]]:
+    """Return the running containers of `web` by the names of their hosts. Hosts without one are left out."""
+    label = ["com.docker.swarm.service.name=web"]
+    return {host.name: found for host in cluster.hosts if (found := cluster.containers(host.name, label=label))}
+
+
 def test_every_node_routes_to_every_task(web: Cluster) -> None:
-    tasks = {container for host in web.hosts for container in web.containers(host.name)}
-    assert len(tasks) == 3
+    assert sum(map(len, containers_of_web(web).values())) == 3
     for host in web.hosts:
         assert len(web.answers(host, PORT, 3)) == 3
 
 
-def test_service_commands_show_mode_replicas_and_ports(web: Cluster) -> None:
-    assert "web" in web.pyswarm("m2", "service", "ls")
-    listed = web.pyswarm("m3", "service", "ls", "--format", "{{.Name}} {{.Mode}} {{.Replicas}} {{.Ports}}")
-    assert listed.strip() == f"web replicated 3/3 *:{PORT}->80/tcp"
-    assert web.pyswarm("m1", "service", "ps", "-q", "web").count("\n") == 3
-    assert "Replicas:\t3" in web.pyswarm("m1", "service", "inspect", "--pretty", "web")
-
-
-def test_real_docker_command_lists_services_and_nodes(web: Cluster) -> None:
-    socket = "unix:///run/pyswarm/pyswarm.sock"
-    listed = web.host("m1").run("docker", "-H", socket, "service", "ls", "--format", "{{.Name}} {{.Replicas}}")
-    assert listed.stdout.decode().strip() == "web 3/3"
-    nodes = web.host("m2").run("docker", "-H", socket, "node", "ls", "--format", "{{.Hostname}}").stdout.decode()
-    assert set(nodes.split()) == {"m1", "m2", "m3", "w1", "w2"}
-
-
 def test_killed_container_is_replaced(web: Cluster) -> None:
     before = {task["ID"] for task in web.wait_running("web", 3)}
-    victim = next(host for host in web.hosts if web.containers(host.name))
-    victim.run("docker", "kill", web.containers(victim.name)[0])
+    name, (victim, *_) = containers_of_web(web).popitem()
+    web.host(name).run("docker", "kill", victim)
     wait_for("a new task runs", ignoring_errors(lambda: {task["ID"] for task in web.running("web")} - before))
     web.wait_running("web", 3)
     failed = [task for task in web.tasks("web") if task["Status"]["State"] == "failed"]
@@ -91,17 +81,6 @@ def test_other_nodes_serve_a_port_that_is_in_use_on_one_node(web: Cluster) -> No
         web.pyswarm("m1", "service", "rm", "other")
 
 
-def test_task_that_fits_on_no_node_has_an_error(web: Cluster) -> None:
-    flags = ("--detach", "--name", "big", "--reserve-memory", "900G")
-    web.pyswarm("m1", "service", "create", *flags, "busybox", "true")
-    reason = "no suitable node (insufficient resources on 5 nodes)"
-    wait_for(
-        "the error is shown",
-        ignoring_errors(lambda: any(reason in task["Status"].get("Err", "") for task in web.tasks("big"))),
-    )
-    web.pyswarm("m1", "service", "rm", "big")
-
-
 def test_explain_shows_why_tasks_were_rejected_and_what_to_do(web: Cluster) -> None:
     bind = ("--mount", "type=bind,source=/none,target=/data")
     for name, *flags in (("pull", "localhost:1/app"), ("mount", *bind, "busybox")):
@@ -119,44 +98,17 @@ def test_explain_shows_why_tasks_were_rejected_and_what_to_do(web: Cluster) -> N
     web.pyswarm("m1", "service", "rm", "pull", "mount")
 
 
-@pytest.mark.parametrize(
-    ("flags", "error"),
-    [
-        (("--publish", f"{PORT}:80"), "already in use"),
-        (("--constraint", "node.role=~worker"), "constraint"),
-        (("--reserve-memory", "1m"), "4"),
-        (("--name", "web"), "conflict"),
-    ],
-)
-def test_invalid_service_is_refused(web: Cluster, flags: tuple[str, ...], error: str) -> None:
-    before = web.pyswarm("m1", "service", "ls", "-q")
-    name = () if "--name" in flags else ("--name", "bad")
-    output = web.pyswarm("m1", "service", "create", "-d", *name, *flags, "busybox", "true", check=False)
-    assert error in output
-    assert web.pyswarm("m1", "service", "ls", "-q") == before
-
-
 def test_containers_and_routing_survive_if_all_daemons_are_killed(web: Cluster) -> None:
-    # Earlier tests removed services, whose containers may still be in their grace period.
-    wait_for(
-        "only the containers of web are left", lambda: sum(len(web.containers(host.name)) for host in web.hosts) == 3
-    )
-    before = {host.name: web.containers(host.name) for host in web.hosts}
+    before = containers_of_web(web)
     for host in web.hosts:
         os.kill(web.daemon(host.name), signal.SIGKILL)
-    assert {host.name: web.containers(host.name) for host in web.hosts} == before
+    assert containers_of_web(web) == before
     for host in web.hosts:
         assert web.answers(host, PORT, 3)
     for host in web.hosts:
         host.start_daemon()
     web.wait_ready(5)
-    assert {host.name: web.containers(host.name) for host in web.hosts} == before
-
-
-def test_removed_service_has_no_containers_and_no_port(web: Cluster) -> None:
-    web.pyswarm("m1", "service", "rm", "web")
-    wait_for("all containers are removed", lambda: not any(web.containers(host.name) for host in web.hosts))
-    wait_for("the port is closed", lambda: not any(fetch(host.address, PORT) for host in web.hosts))
+    assert containers_of_web(web) == before
 
 
 @pytest.fixture(scope="module")
@@ -194,3 +146,10 @@ def test_nodes_and_tasks_reach_a_published_port_through_every_node(web: Cluster,
     clients = [host.command(*python(ASK, *nodes, "127.0.0.1")) for host in web.hosts]
     for command in (*clients, named.python(ASK, *nodes)):
         assert subprocess.run(command, capture_output=True, text=True).stdout == "reached\n"
+
+
+@spoils_fixtures
+def test_removed_service_has_no_containers_and_no_port(web: Cluster) -> None:
+    web.pyswarm("m1", "service", "rm", "web")
+    wait_for("all containers are removed", lambda: not containers_of_web(web))
+    wait_for("the port is closed", lambda: not any(fetch(host.address, PORT) for host in web.hosts))

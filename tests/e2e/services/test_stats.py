@@ -12,6 +12,7 @@ from urllib.request import urlopen
 
 import pytest
 
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import HOST_NETWORK, SERVE, Cluster, new_hosts
 from tests.support.lab.routes import curl
 from tests.support.waiting import wait_for
@@ -104,6 +105,8 @@ def add_volume_with_copies(cluster: Cluster) -> None:
     cluster.pyswarm("m1", "service", "create", "-d", "--mount", mount, *HOST_NETWORK, "busybox", "sleep", "10000")
 
 
+@pytest.mark.nightly
+@spoils_fixtures
 def test_prometheus_answers_all_queries_of_dashboards_and_loads_the_alert_rules(
     cluster: Cluster, prometheus: str
 ) -> None:
@@ -134,6 +137,7 @@ def test_prometheus_answers_all_queries_of_dashboards_and_loads_the_alert_rules(
     assert {rule["health"] for rule in rules} == {"ok"}, [rule.get("lastError") for rule in rules]
 
 
+@spoils_fixtures
 def test_a_stopped_node_is_named_and_the_others_are_shown(cluster: Cluster) -> None:
     cluster.stop_daemon("w1")
     output = cluster.pyswarm("m1", "stats", "--no-stream")

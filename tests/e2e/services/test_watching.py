@@ -98,7 +98,7 @@ def test_follower_streams_events_of_the_cluster_and_of_its_own_engine(cluster: C
         expected = {("service", "create", "swarm"), ("container", "start", "local")}
         wait_for("both events are shown", lambda: shown() >= expected)
     node, begin = cluster.nodes()["w1"], str(int(time.time()))
-    cluster.pyswarm("m1", "node", "update", "--availability", "drain", "w1")
+    cluster.pyswarm("m1", "node", "update", "--availability", "pause", "w1")
     cluster.pyswarm("m1", "node", "update", "--availability", "active", "w1")
     for host in ("m1", "m2", "m3"):
         bounds = ("--since", begin, "--until", "0s", "--filter", f"node={node['ID']}", "--filter", "event=update")
@@ -109,7 +109,7 @@ def test_follower_streams_events_of_the_cluster_and_of_its_own_engine(cluster: C
             A new update is not shown at once, because `--until 0s` excludes events of the current second.
             """
             output = "\n".join(docker(cluster, host, "events", *bounds))
-            return "availability.new=drain, availability.old=active" in output
+            return "availability.new=pause, availability.old=active" in output
 
         wait_for(f"{host} shows the past update", shows_update)
     cluster.pyswarm("m1", "service", "rm", "web")

@@ -12,6 +12,7 @@ from pyswarm.client.connection import Client
 from pyswarm.client.gateway.dialer import Dialer
 from pyswarm.client.gateway.tunnel import GatewayTunnel
 from pyswarm.common.gateway import GATEWAY_USER, Link
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import Cluster, accepts, fetch, ignoring_errors
 from tests.support.lab.laptops import Laptop, new_token
 from tests.support.lab.routes import curl
@@ -219,6 +220,7 @@ def test_cut_off_manager_ends_streams_and_refuses_new_ones(team_cluster: Cluster
 
 
 @pytest.mark.nightly
+@spoils_fixtures
 def test_tokens_survive_a_new_root_and_a_lost_leader_but_no_restore(
     team_cluster: Cluster, ana: Laptop, tmp_path: Path
 ) -> None:

@@ -13,7 +13,7 @@ from tests.support.ports import free_port
 from tests.support.processes import engineless_daemon
 from tests.support.waiting import wait_for
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 FILES = 80
 LIMITED = ["sh", "-c", f'ulimit -Sn 40 && ulimit -Hn {FILES} && exec "$@"', "sh"]
 

@@ -33,6 +33,10 @@ def test_first(web): pass
 @pytest.mark.parametrize("fails", [False, True])
 def test_spoiling(client, fails): assert not fails
 
+@pytest.mark.asyncio
+@spoils_fixtures
+async def test_coroutine(hosts): pass
+
 def test_last(web): pass
 """
 
@@ -42,9 +46,10 @@ def test_later_tests_get_new_fixtures_also_after_a_failure(tmp_path: Path) -> No
     (tmp_path / "test_file.py").write_text(TESTS)
     command = [sys.executable, "-m", "pytest", "-qs", "--tb=no", "-c", "/dev/null", "-p", "no:cacheprovider", tmp_path]
     output = subprocess.run(command, cwd=Path(__file__).parents[2], capture_output=True, text=True).stdout
-    assert "1 failed, 3 passed" in output
+    assert "1 failed, 4 passed" in output
     assert "".join(line.lstrip(".F") for line in output.splitlines() if line.endswith(">")) == (
         "<lab><hosts><web><client></client></web></hosts>"
         "<hosts><client></client></hosts>"
+        "<hosts></hosts>"
         "<hosts><web></web></hosts></lab>"
     )

@@ -17,7 +17,7 @@ MINUTE = 60 * SECOND
 _CREATE = ("service", "create", "--detach", "--no-resolve-image", "--name")
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def clocks() -> Iterator[Cluster]:
     with new_hosts(managers=3, workers=0) as hosts:
         start_with_clock(hosts, "m1", 0)
@@ -48,7 +48,13 @@ def _created_now(cluster: Cluster, manager: str, name: str, offset: int = 0) -> 
     return before - 1 <= _seconds(shown) - offset / SECOND <= time.time() + 1
 
 
-def test_job_runs_at_its_time_after_ntp_has_corrected_the_clock_of_the_boot(clocks: Cluster) -> None:
+def test_times_follow_the_corrected_clocks_of_a_growing_cluster(clocks: Cluster) -> None:
+    correct_the_clock_of_the_boot(clocks)
+    let_a_corrected_follower_take_over(clocks)
+    let_a_manager_with_a_fast_clock_lead(clocks)
+
+
+def correct_the_clock_of_the_boot(clocks: Cluster) -> None:
     restart_with_clock(clocks, "m1", -40 * MINUTE)
     wait_for("times follow the slow clock", ignoring_errors(lambda: _created_now(clocks, "m1", "early", -40 * MINUTE)))
     set_clock(clocks, "m1", 0)
@@ -64,7 +70,7 @@ def test_job_runs_at_its_time_after_ntp_has_corrected_the_clock_of_the_boot(cloc
     assert _clock_findings(clocks, "m1") == ""
 
 
-def test_follower_whose_clock_was_corrected_takes_over_with_the_right_time(clocks: Cluster) -> None:
+def let_a_corrected_follower_take_over(clocks: Cluster) -> None:
     for name in ("m2", "m3"):
         start_with_clock(clocks, name, 15 * MINUTE)
     clocks.join("m2", "manager")
@@ -83,7 +89,7 @@ def test_follower_whose_clock_was_corrected_takes_over_with_the_right_time(clock
     assert clocks.tasks("later", "m2") == []
 
 
-def test_leader_whose_clock_is_ahead_ends_no_wait(clocks: Cluster) -> None:
+def let_a_manager_with_a_fast_clock_lead(clocks: Cluster) -> None:
     leader = clocks.leader()
     others = [host.name for host in clocks.hosts if host.name != leader]
     clocks.pyswarm(leader, *_CREATE, "delayed", "--restart-delay", "20m", "busybox", "false")

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 import pytest
 
 from core.clock import SECOND
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.clocks import restart_with_clock, set_clock, start_with_clock
 from tests.support.lab.cluster import SILENCE, SLOW_HEARTBEAT, Cluster, new_hosts
 from tests.support.system.standstill import Standstill
@@ -72,6 +73,7 @@ def test_node_reports_that_its_clock_is_wrong(clocks: Cluster) -> None:
     assert clocks.containers("w1") == before
 
 
+@spoils_fixtures
 def test_node_joins_managers_whose_clocks_are_almost_an_hour_ahead(clocks: Cluster) -> None:
     leader = clocks.leader()
     clocks.pyswarm("w1", "leave")

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
 from tests.support.waiting import wait_for
 
@@ -34,6 +35,7 @@ def test_join_with_an_unsuitable_address_is_refused_and_leaves_nothing(hosts: Cl
     assert hosts.api("w2").get("/info")["Swarm"]["LocalNodeState"] == "inactive"
 
 
+@spoils_fixtures
 def test_member_with_the_other_ip_version_is_named_and_harms_no_other_node(hosts: Cluster) -> None:
     hosts.pyswarm("m1", "network", "create", "back")
     hosts.serve("web", 2, PORT, "m1", "--network", "back", "--constraint", "node.hostname!=w2")

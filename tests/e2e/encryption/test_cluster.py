@@ -1,4 +1,4 @@
-"""A cluster that was created with `--encrypt-networks`. Its nodes use wireguard-go. The last test removes a node."""
+"""A cluster that was created with `--encrypt-networks`. Its nodes use wireguard-go."""
 
 import json
 import os

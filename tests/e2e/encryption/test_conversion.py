@@ -12,6 +12,7 @@ import pytest
 
 from core.model.tunnels import PORT
 from core.ports import DATA_PATH_PORT
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import PYSWARM, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.containers import ECHO, SERVER, Container, task_containers
 from tests.support.lab.encrypted_traffic import Echoes, address_of, captured, in_container, on_host, stream
@@ -88,7 +89,15 @@ def test_node_with_a_closed_port_is_named_and_nothing_changes(cluster: Cluster, 
     assert accepts_plain(cluster, servers["m1"], servers["m2"])
 
 
-def test_connections_go_on_although_the_leader_is_lost_and_a_node_is_down(cluster: Cluster, servers) -> None:
+@spoils_fixtures
+def test_conversion_survives_lost_nodes_and_a_restart(cluster: Cluster, servers) -> None:
+    convert_while_the_leader_is_lost_and_a_node_is_down(cluster, servers)
+    check_that_the_returning_node_is_converted(cluster)
+    check_that_segments_fit_into_the_tunnel(cluster, servers)
+    restart_a_daemon_and_delete_its_tunnel(cluster, servers)
+
+
+def convert_while_the_leader_is_lost_and_a_node_is_down(cluster: Cluster, servers) -> None:
     leader, follower = cluster.leader(), cluster.follower()
     client, server = servers["m1"], servers["m2"]
     before = {name: network["Id"] for name, network in networks(cluster).items()}
@@ -134,7 +143,7 @@ def test_connections_go_on_although_the_leader_is_lost_and_a_node_is_down(cluste
     assert "network open stays plain" in output
 
 
-def test_node_that_was_down_is_converted_when_it_returns(cluster: Cluster) -> None:
+def check_that_the_returning_node_is_converted(cluster: Cluster) -> None:
     cluster.dev("poweron", "w1")
     cluster.wait_ready(4)
     m1, *_, w1 = task_containers(cluster, "server", 4)
@@ -143,14 +152,14 @@ def test_node_that_was_down_is_converted_when_it_returns(cluster: Cluster) -> No
     assert (capture.count(MARKER), capture.to_port(DATA_PATH_PORT)) == (0, [])
 
 
-def test_new_connections_choose_segments_that_fit_into_the_tunnel(cluster: Cluster, servers) -> None:
+def check_that_segments_fit_into_the_tunnel(cluster: Cluster, servers) -> None:
     inside = in_container(servers["m1"], partial(socket.create_connection, (address_of(servers["m2"]), ECHO), 10))
     with inside, socket.create_connection((cluster.host("m3").address, PUBLISHED), 10) as outside:
         for connection in (inside, outside):
             assert connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG) <= 1390 - 40
 
 
-def test_converted_network_outlasts_a_restart_and_a_deleted_tunnel(cluster: Cluster, servers) -> None:
+def restart_a_daemon_and_delete_its_tunnel(cluster: Cluster, servers) -> None:
     m2 = cluster.host("m2")
     with cluster.long_heartbeat(), stream(servers["m1"], servers["m2"], FULL_DATAGRAM) as datagrams:
         first = datagrams.wait()

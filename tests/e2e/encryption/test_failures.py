@@ -13,6 +13,7 @@ import pytest
 from core.model.tunnels import PORT
 from core.ports import DATA_PATH_PORT
 from pyswarm.tools.dev import Host
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import LONG_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.containers import SERVER, Container, containers
 from tests.support.lab.encrypted_traffic import address_of, captured, in_container, on_host, stream
@@ -190,6 +191,7 @@ def test_node_behind_a_nat_is_reachable_after_a_rotation_and_five_idle_minutes(
     assert senders == {hidden.host.address}, "idle peers without a NAT send nothing"
 
 
+@spoils_fixtures
 def test_node_removes_its_tunnel_with_its_last_task_and_its_key_when_it_leaves(cluster: Cluster) -> None:
     def has_tunnel(host: Host) -> bool:
         return bool(namespaces(host)) or any("wireguard-go" in command for command in host.processes().values())

@@ -11,6 +11,7 @@ from urllib.request import urlopen
 
 import pytest
 
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.blog import POST, Browser, has_database, write_post
 from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
 from tests.support.lab.images import EXAMPLES, build_images, load_images
@@ -110,6 +111,7 @@ async def browser(applications: Cluster) -> AsyncIterator[Browser]:
         yield opened
 
 
+@spoils_fixtures
 async def test_votes_are_counted_and_posts_are_served_before_and_after_a_node_is_lost(
     applications: Cluster, browser: Browser
 ) -> None:

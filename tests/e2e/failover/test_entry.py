@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from core.settings.routes import HEALTH_PATH, ROUTER_NAME
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import CONFIG, PYSWARM, Cluster, new_hosts
 from tests.support.lab.containers import containers
 from tests.support.lab.failover import partition
@@ -119,6 +120,7 @@ def test_lost_node_is_avoided(hosts: Cluster, balancer: Balancer) -> None:
     hosts.dev("poweron", node)
 
 
+@spoils_fixtures
 def test_workers_stay_healthy_without_a_manager_and_without_their_daemons(hosts: Cluster, balancer: Balancer) -> None:
     holder = worker_with_address(hosts)
     hosts.host("m1").poweroff()

@@ -50,6 +50,7 @@ def test_uploads_survive_a_power_cut_of_each_node_and_its_members_rejoin(hosts: 
         with site.visited(f"power cut of {node} ({role})"):
             hosts.host(node).cut_power()
         bring_back(hosts, site, node)
+    site.members.check_integrity()
 
 
 def test_uploads_continue_without_daemons_also_after_a_power_cut(hosts: Cluster, site: Site) -> None:
@@ -66,7 +67,4 @@ def test_uploads_continue_without_daemons_also_after_a_power_cut(hosts: Cluster,
         hosts.start_daemons(*(node for node in NODES if node != primary))
         site.wait_for_healthy(2)
     bring_back(hosts, site, primary)
-
-
-def test_tables_and_indexes_are_intact(site: Site) -> None:
     site.members.check_integrity()

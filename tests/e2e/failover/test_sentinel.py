@@ -1,10 +1,11 @@
-"""The label `pyswarm.quorum` with Redis and Sentinel, on three hosts. Each test continues from the one before."""
+"""The label `pyswarm.quorum` with Redis and Sentinel, on three hosts."""
 
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
 from tests.support.lab.containers import Container
 from tests.support.lab.images import build_images, load_images
@@ -85,7 +86,12 @@ def test_replica_that_stops_replicating_is_reported_and_outlives_a_restart_of_it
     assert " unhealthy " in hosts.pyswarm(first, "service", "history", "shop_redis")
 
 
-def test_data_and_deployments_survive_the_loss_of_the_primary(hosts: Cluster) -> None:
+def test_data_survives_the_loss_of_the_primary_and_an_update(hosts: Cluster) -> None:
+    lose_the_primary_and_deploy(hosts)
+    update_all_members(hosts)
+
+
+def lose_the_primary_and_deploy(hosts: Cluster) -> None:
     lost = primary(hosts)
     others = [name for name in _NODES if name != lost]
     redis(hosts, lost, "set order 1")
@@ -113,13 +119,14 @@ def test_data_and_deployments_survive_the_loss_of_the_primary(hosts: Cluster) ->
     wait_for("the former primary follows", lambda: redis(hosts, lost, "get order") == ["2"])
 
 
-def test_update_keeps_the_data(hosts: Cluster) -> None:
+def update_all_members(hosts: Cluster) -> None:
     before = {member_on(hosts, name) for name in _NODES}
     deploy(hosts, "m1", "WEB=2", "REDIS=3")
     assert before.isdisjoint(member_on(hosts, name) for name in _NODES)
     assert redis(hosts, primary(hosts), "get order") == ["2"]
 
 
+@spoils_fixtures
 def test_second_drain_needs_force_also_through_another_manager_than_the_leader(hosts: Cluster) -> None:
     wait_for_healthy(hosts, "m1", 3)
     first = primary(hosts)

@@ -12,6 +12,7 @@ from core.docker import oci
 from core.docker.images import engine_name
 from core.ports import IMAGE_PORTS
 from tests.support.data.pushes import build_from, build_of
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import Cluster, new_hosts, port_in_use
 from tests.support.lab.newer_engine import use_containerd_store
 from tests.support.lab.stored_images import (
@@ -51,7 +52,18 @@ def file_in_task(cluster: Cluster, node: str, service: str, path: str) -> bytes:
     return cluster.host(node).run("docker", "exec", container, "cat", path).stdout
 
 
+def remove_services_and_images(cluster: Cluster) -> None:
+    for service in cluster.api("m1").get("/services"):
+        cluster.pyswarm("m1", "service", "rm", service["ID"])
+    wait_for("the containers are gone", lambda: not any(cluster.containers(h.name, all=True) for h in cluster.hosts))
+    cluster.api("m1").post("/pyswarm/images/prune", {"MinAge": 0, "Keep": 0})
+    for host in cluster.hosts:
+        wait_for(f"{host.name} has no blobs", lambda host=host: not os.listdir(blobs_folder(host)))
+        wait_for(f"the engine of {host.name} has no images", lambda host=host: not engine_images(host))
+
+
 def test_change_of_one_megabyte_sends_under_two_to_each_node(cluster: Cluster) -> None:
+    remove_services_and_images(cluster)
     base = [layer_of(f"base{number}", os.urandom(66 * MB)) for number in range(3)]
     first = push(cluster, "shop/web", runnable(*base, layer_of("app", os.urandom(MB))))
     run_service(cluster, "web", first, "--mode", "global", "--update-parallelism", "0")
@@ -69,12 +81,7 @@ def test_change_of_one_megabyte_sends_under_two_to_each_node(cluster: Cluster) -
         assert host.run("docker", "ps", "--format", "{{.Image}}").stdout.decode().split() == [engine_name(second)]
         assert engine_images(host) == {engine_name(first), engine_name(second)}
 
-    cluster.pyswarm("m1", "service", "rm", "web")
-    wait_for("the containers are gone", lambda: not any(cluster.containers(h.name, all=True) for h in cluster.hosts))
-    cluster.api("m1").post("/pyswarm/images/prune", {"MinAge": 0, "Keep": 0})
-    for host in cluster.hosts:
-        wait_for(f"{host.name} has no blobs", lambda host=host: not os.listdir(blobs_folder(host)))
-        wait_for(f"the engine of {host.name} has no images", lambda host=host: not engine_images(host))
+    remove_services_and_images(cluster)
 
 
 def test_node_fetches_only_its_platform_of_an_index(cluster: Cluster) -> None:
@@ -159,6 +166,7 @@ def test_volume_moves_to_a_node_that_lacks_the_image(cluster: Cluster) -> None:
     assert nodes[cluster.wait_running("db", 1)[0]["NodeID"]] == target
 
 
+@spoils_fixtures
 def test_task_starts_from_the_engine_while_no_holder_has_the_image(cluster: Cluster) -> None:
     image = push(cluster, "cached", runnable(layer_of("app", b"cached")))
     run_service(cluster, "cached", image, *on("w1"))

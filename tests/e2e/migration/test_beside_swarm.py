@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from pyswarm.common.socket_path import DEFAULT_SOCKET
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import fetch
 from tests.support.lab.swarm import Swarm, new_swarm, web_service
 from tests.support.waiting import wait_for
@@ -62,7 +63,14 @@ def test_check_names_swarms_port_and_gives_no_destructive_advice(swarm: Swarm) -
     assert "uses UDP 4789 too" in swarm.cluster.pyswarm("m1", "check", "--data-path-port=4789", check=False)
 
 
-def test_init_join_and_deploy_need_no_flags(swarm: Swarm, tmp_path: Path) -> None:
+@spoils_fixtures
+def test_cluster_lives_beside_swarm_from_its_creation_to_its_end(swarm: Swarm, tmp_path: Path) -> None:
+    create_and_deploy_without_flags(swarm, tmp_path)
+    check_that_the_socket_spares_swarms_objects_and_leave(swarm)
+    check_that_swarms_udp_port_prevents_a_join(swarm)
+
+
+def create_and_deploy_without_flags(swarm: Swarm, tmp_path: Path) -> None:
     cluster, tasks = swarm.cluster, swarm.running("shop_web")
     output = cluster.pyswarm("m1", "init")
     assert "open TCP 2387 and 2388 on managers, and TCP 7947 and UDP 4799 on all nodes" in output
@@ -87,7 +95,7 @@ def test_init_join_and_deploy_need_no_flags(swarm: Swarm, tmp_path: Path) -> Non
     assert "UDP 4799" in cluster.pyswarm("w1", "check", cluster.host("m1").address)
 
 
-def test_socket_never_lists_uses_or_removes_swarms_objects(swarm: Swarm) -> None:
+def check_that_the_socket_spares_swarms_objects_and_leave(swarm: Swarm) -> None:
     cluster = swarm.cluster
     networks = {item["Id"]: item["Name"] for item in swarm.api().get("/networks") if item["Scope"] == "swarm"}
     containers = {task["Status"]["ContainerStatus"]["ContainerID"] for task in swarm.api().get("/tasks")}
@@ -129,7 +137,7 @@ def test_socket_never_lists_uses_or_removes_swarms_objects(swarm: Swarm) -> None
     assert_served(swarm, 8080, swarm.nodes()["w1"]["ID"])
 
 
-def test_node_of_swarm_does_not_join_a_cluster_with_swarms_udp_port(swarm: Swarm) -> None:
+def check_that_swarms_udp_port_prevents_a_join(swarm: Swarm) -> None:
     cluster = swarm.cluster
     swarm.docker("m1", "swarm", "leave", "--force")
     cluster.init("m1")

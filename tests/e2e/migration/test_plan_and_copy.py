@@ -30,18 +30,18 @@ LOOSE = ("--detach", "--no-resolve-image", "--endpoint-mode", "dnsrr", "--stop-g
 READERS = {"filters": {"label": {"pyswarm.secret-reader": True}}}
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def swarm() -> Iterator[Swarm]:
     with both_clusters(1, 1) as (swarm, _):
         yield swarm
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def cluster(swarm: Swarm) -> Cluster:
     return swarm.cluster
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def shop(swarm: Swarm, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Deploy the stack `shop` in Swarm, and return its compose file."""
     folder = tmp_path_factory.mktemp("shop")
@@ -96,7 +96,25 @@ def leftovers(swarm: Swarm) -> list[Any]:
     return [*api.get("/services", READERS), *containers, *api.get("/images/json", READERS)]
 
 
-def test_plan_changes_nothing_and_names_what_does_not_carry_over(swarm: Swarm, cluster: Cluster, shop: Path) -> None:
+def test_swarm_is_planned_copied_again_after_changes_and_moved(
+    swarm: Swarm, cluster: Cluster, shop: Path, tmp_path: Path
+) -> None:
+    plan_without_changes(swarm, cluster, shop)
+    copy_and_follow_the_advice(swarm, cluster)
+    check_the_large_secret(swarm, cluster)
+    kill_the_command_while_it_reads_a_secret(swarm)
+    kill_all_processes_while_they_read_a_secret(swarm, cluster)
+    copy_after_changes_in_swarm(swarm, cluster)
+    kill_the_copy_at_each_call(swarm, cluster)
+    copy_an_encrypted_network(swarm, cluster)
+    copy_a_secret_whose_name_is_taken(swarm, cluster)
+    copy_a_service_with_a_private_image(swarm, cluster, tmp_path)
+    move_and_check_that_the_plan_is_empty(swarm, cluster, shop)
+    run_jobs_as_explain_says(cluster)
+    check_errors_of_commands_in_the_wrong_place(swarm, cluster)
+
+
+def plan_without_changes(swarm: Swarm, cluster: Cluster, shop: Path) -> None:
     def create(name: str, *flags: str) -> None:
         swarm.docker("m1", "service", "create", *LOOSE, "--name", name, *flags, "busybox", "sleep", "1000")
 
@@ -137,7 +155,7 @@ def test_plan_changes_nothing_and_names_what_does_not_carry_over(swarm: Swarm, c
     swarm.docker("m1", "rm", "--force", by_hand)
 
 
-def test_copy_starts_no_task_and_continues_after_the_advice_is_followed(swarm: Swarm, cluster: Cluster) -> None:
+def copy_and_follow_the_advice(swarm: Swarm, cluster: Cluster) -> None:
     first = migrate(cluster, "copy", check=False)
     assert "+ service shop_web" in first
     assert "! service legacy cannot be copied" in first
@@ -166,7 +184,7 @@ def test_copy_starts_no_task_and_continues_after_the_advice_is_followed(swarm: S
         assert "is stopped by a migration" in cluster.pyswarm("m1", "service", "explain", name)
 
 
-def test_large_binary_secret_arrives_unchanged_and_is_in_no_file(swarm: Swarm, cluster: Cluster) -> None:
+def check_the_large_secret(swarm: Swarm, cluster: Cluster) -> None:
     assert has_data(cluster, "large", LARGE)
     assert leftovers(swarm) == []
     encoded = base64.b64encode(MARK)
@@ -187,7 +205,7 @@ def kill_while_reading(swarm: Swarm, with_children: bool) -> None:
     assert "late" not in [secret["Spec"]["Name"] for secret in swarm.cluster.api("m1").get("/secrets")]
 
 
-def test_reader_is_removed_although_the_command_is_killed(swarm: Swarm) -> None:
+def kill_the_command_while_it_reads_a_secret(swarm: Swarm) -> None:
     swarm.docker("m1", "secret", "create", "late", "-", input=b"\0late\n")
 
     kill_while_reading(swarm, with_children=False)
@@ -195,7 +213,7 @@ def test_reader_is_removed_although_the_command_is_killed(swarm: Swarm) -> None:
     wait_for("the reader is removed", lambda: leftovers(swarm) == [])
 
 
-def test_reader_ends_by_itself_if_all_processes_are_killed(swarm: Swarm, cluster: Cluster) -> None:
+def kill_all_processes_while_they_read_a_secret(swarm: Swarm, cluster: Cluster) -> None:
     kill_while_reading(swarm, with_children=True)
 
     name = swarm.api().get("/services", READERS)[0]["Spec"]["Name"]
@@ -206,7 +224,7 @@ def test_reader_ends_by_itself_if_all_processes_are_killed(swarm: Swarm, cluster
     assert leftovers(swarm) == []
 
 
-def test_copy_follows_changes_in_swarm(swarm: Swarm, cluster: Cluster) -> None:
+def copy_after_changes_in_swarm(swarm: Swarm, cluster: Cluster) -> None:
     def rotate(*flags: str) -> None:
         swarm.docker("m1", "service", "update", "--detach", *flags, "scratch")
 
@@ -232,7 +250,7 @@ def test_copy_follows_changes_in_swarm(swarm: Swarm, cluster: Cluster) -> None:
     assert cluster.api("m1").get("/tasks") == []
 
 
-def test_copy_continues_after_a_kill_at_each_call(swarm: Swarm, cluster: Cluster) -> None:
+def kill_the_copy_at_each_call(swarm: Swarm, cluster: Cluster) -> None:
     swarm.docker("m1", "network", "create", "--driver", "overlay", "blog")
     swarm.docker("m1", "config", "create", "theme", "-", input=b"dark")
     flags = ("--replicas", "0", "--publish", "80", "--network", "blog", "--config", "theme", "--secret", "token")
@@ -259,7 +277,7 @@ def test_copy_continues_after_a_kill_at_each_call(swarm: Swarm, cluster: Cluster
     wait_for("all readers are removed", lambda: leftovers(swarm) == [])
 
 
-def test_encrypted_network_is_never_copied_without_encryption(swarm: Swarm, cluster: Cluster) -> None:
+def copy_an_encrypted_network(swarm: Swarm, cluster: Cluster) -> None:
     swarm.docker("m1", "network", "create", "--driver", "overlay", "--opt", "encrypted", "private")
 
     output = cluster.pyswarm("m1", "migrate", "copy", check=False)
@@ -270,7 +288,7 @@ def test_encrypted_network_is_never_copied_without_encryption(swarm: Swarm, clus
     swarm.docker("m1", "network", "rm", "private")
 
 
-def test_secret_of_the_same_name_with_other_data_is_refused(swarm: Swarm, cluster: Cluster) -> None:
+def copy_a_secret_whose_name_is_taken(swarm: Swarm, cluster: Cluster) -> None:
     for name, data in (("same", b"1"), ("other", b"2")):
         swarm.docker("m1", "secret", "create", name, "-", input=b"1")
         cluster.pyswarm("m1", "secret", "create", name, "-", input=data)
@@ -284,7 +302,7 @@ def test_secret_of_the_same_name_with_other_data_is_refused(swarm: Swarm, cluste
     assert has_data(cluster, "other", b"2")
 
 
-def test_private_image_keeps_its_digest_and_gets_credentials(swarm: Swarm, cluster: Cluster, tmp_path: Path) -> None:
+def copy_a_service_with_a_private_image(swarm: Swarm, cluster: Cluster, tmp_path: Path) -> None:
     host = cluster.host("m1")
 
     def logged_in(*command: str) -> str:
@@ -316,7 +334,7 @@ def test_private_image_keeps_its_digest_and_gets_credentials(swarm: Swarm, clust
             end(registry)
 
 
-def test_stack_plan_shows_no_change_after_the_move(swarm: Swarm, cluster: Cluster, shop: Path) -> None:
+def move_and_check_that_the_plan_is_empty(swarm: Swarm, cluster: Cluster, shop: Path) -> None:
     migrate(cluster, "move", "shop")
 
     command = ("stack", "plan", "--resolve-image", "never", "-c", str(shop), "shop")
@@ -332,14 +350,14 @@ def test_stack_plan_shows_no_change_after_the_move(swarm: Swarm, cluster: Cluste
     assert "moved" in migrate(cluster, "status")
 
 
-def test_job_runs_with_the_command_that_explain_gives(cluster: Cluster) -> None:
+def run_jobs_as_explain_says(cluster: Cluster) -> None:
     for name, count in (("shop_seed", 1), ("sweep", 2)):
         command = cluster.pyswarm("m1", "service", "explain", name).partition("start it with: pyswarm ")[2]
         cluster.pyswarm("m1", *command.splitlines()[0].split())
         assert [task["Status"]["State"] for task in cluster.tasks(name)] == ["complete"] * count
 
 
-def test_commands_say_where_they_must_run(swarm: Swarm, cluster: Cluster) -> None:
+def check_errors_of_commands_in_the_wrong_place(swarm: Swarm, cluster: Cluster) -> None:
     assert "not a manager of a Docker Swarm" in cluster.pyswarm("w1", "migrate", "plan", check=False)
     assert "not the socket of a Docker Engine" in migrate(
         cluster, "plan", f"--engine=unix://{DEFAULT_SOCKET}", check=False

@@ -47,7 +47,7 @@ print(*getattr(dns.query, sys.argv[1])(query, sys.argv[2], 10).answer[0])
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def released(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Return one host with the last release, whose relay listens on port 53 of the host, and the service `client`."""
     with new_hosts(managers=1, workers=0) as hosts:
         hosts.start_daemon_from(unpack(RELEASE_0_2, tmp_path_factory.mktemp("release")), "m1")
@@ -88,13 +88,25 @@ def dnsmasq(host: Host) -> Iterator[None]:
             end(server)
 
 
-def test_container_of_the_last_release_resolves_names_after_an_upgrade(cluster: Cluster) -> None:
-    host, client = cluster.host("m1"), resolving_client(cluster)
+@pytest.fixture(scope="module")
+def upgrade(released: Cluster) -> tuple[Container, Container]:
+    """Upgrade the host. Return the container that has resolved names before, and the one that does afterwards."""
+    host, before = released.host("m1"), resolving_client(released)
     old = relays(host)
-    cluster.stop_daemon("m1")
-    cluster.start_daemons("m1")
+    released.stop_daemon("m1")
+    released.start_daemons("m1")
     wait_for("the relay is replaced", lambda: relays(host) and not relays(host) & old)
-    assert resolving_client(cluster).id == client.id
+    return before, resolving_client(released)
+
+
+@pytest.fixture
+def cluster(released: Cluster, upgrade: tuple[Container, Container]) -> Cluster:
+    return released
+
+
+def test_container_of_the_last_release_resolves_names_after_an_upgrade(upgrade: tuple[Container, Container]) -> None:
+    before, after = upgrade
+    assert after.id == before.id
 
 
 def test_dns_server_of_the_host_starts_after_the_relay_and_before_it(cluster: Cluster) -> None:

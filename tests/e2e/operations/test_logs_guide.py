@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.operations.reader import reader_of
+from tests.support.fixtures import spoils_fixtures
 from tests.support.guides import Reader
 from tests.support.lab.cluster import Cluster, accepts, new_hosts
 from tests.support.lab.images import EXAMPLES, build_images, load_images
@@ -137,6 +138,7 @@ def test_driver_with_tcp_fails_with_the_right_advice_and_no_output(reader: Reade
     reader.do("pyswarm service rm strict")
 
 
+@spoils_fixtures
 def test_lines_outlive_an_outage_of_the_stores_node_and_then_their_stack_and_node(
     hosts: Cluster, reader: Reader
 ) -> None:

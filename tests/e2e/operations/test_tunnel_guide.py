@@ -12,6 +12,7 @@ import yaml
 from core.settings.routes import ROUTER_NAME
 from pyswarm.tools.dev import Host
 from tests.e2e.operations.reader import reader_of
+from tests.support.fixtures import spoils_fixtures
 from tests.support.guides import DOMAIN, Reader
 from tests.support.lab.cluster import CONFIG, Cluster, accepts, end, new_hosts
 from tests.support.lab.images import build_images, load_images
@@ -134,6 +135,7 @@ def test_node_without_a_router_passes_the_visitor_on(hosts: Cluster, reader: Rea
     assert set(map(client_of, through_each_tunnel(reader, f"https://{DOMAIN}"))) == {(VISITOR, "https")}
 
 
+@spoils_fixtures
 def test_without_trust_all_visitors_are_loopback_and_plain_http(reader: Reader) -> None:
     reader.do("pyswarm router update --trusted-proxy none")
     wait_for(

@@ -17,12 +17,12 @@ from tests.support.lab.links import put_behind_nat
 from tests.support.lab.stored_images import blob_file, layer_of, push, run_service, runnable
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 
 CLOSED_RELAY = f"table ip wall {{ chain shut {{ type filter hook input priority 0; tcp dport {RELAY_PORT} drop; }}; }}"
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def cluster() -> Iterator[Cluster]:
     with userspace_wireguard(), new_hosts(1, 3, native=["w1", "w3"]) as cluster:
         for name in ("w2", "w3"):
@@ -43,7 +43,17 @@ def problems(cluster: Cluster) -> list[tuple[str, str, str]]:
     return [(item["Subject"].get("Name", ""), item["Code"], item["Message"]) for item in serious]
 
 
-def test_only_the_node_behind_the_nat_is_blamed_until_the_networks_are_encrypted(cluster: Cluster) -> None:
+def test_nodes_behind_nats_work_once_the_networks_are_encrypted(cluster: Cluster) -> None:
+    join_behind_a_nat_and_encrypt(cluster)
+    fetch_an_image_from_behind_the_nat(cluster)
+    reach_a_task_behind_the_nat(cluster)
+    move_a_volume_there_and_back(cluster)
+    check_that_the_overlay_address_offers_only_the_relay(cluster)
+    close_a_relay_port(cluster)
+    join_behind_a_second_nat(cluster)
+
+
+def join_behind_a_nat_and_encrypt(cluster: Cluster) -> None:
     assert "WARNING: w2 is behind a NAT" in join(cluster, "w2")
     m1 = cluster.api("m1")
     wait_for("the probes of m1 have failed", lambda: m1.get("/info")["Swarm"]["DataPath"]["State"] == "checked")
@@ -61,14 +71,14 @@ def test_only_the_node_behind_the_nat_is_blamed_until_the_networks_are_encrypted
     wait_for("no problem is left", is_repaired)
 
 
-def test_image_comes_from_behind_the_nat(cluster: Cluster) -> None:
+def fetch_an_image_from_behind_the_nat(cluster: Cluster) -> None:
     layer = layer_of("data", os.urandom(3_000_000))
     image = push(cluster, "shop/web", runnable(layer))
     blob_file(cluster.host("m1"), layer).unlink()
     run_service(cluster, "web", image, "--constraint=node.hostname==m1")
 
 
-def test_programs_on_other_nodes_reach_a_task_behind_the_nat(cluster: Cluster) -> None:
+def reach_a_task_behind_the_nat(cluster: Cluster) -> None:
     assert "WARNING" not in join(cluster, "w1").partition("joined")[2]
     cluster.serve("site", 1, 8080, "m1", "--constraint=node.hostname==w2", "--hostname=home")
     for name in ("m1", "w1"):
@@ -76,7 +86,7 @@ def test_programs_on_other_nodes_reach_a_task_behind_the_nat(cluster: Cluster) -
             assert cluster.host(name).run("curl", "-fsS", f"http://{address}:8080").stdout == b"home\n"
 
 
-def test_volume_moves_there_and_back(cluster: Cluster) -> None:
+def move_a_volume_there_and_back(cluster: Cluster) -> None:
     data = os.urandom(3_000_000)
     flags = (*HOST_NETWORK, "--stop-grace-period=0s", "--mount=src=data,dst=/data", "--constraint=node.hostname!=w1")
     cluster.pyswarm("m1", "service", "create", "--name=db", *flags, "busybox", "sleep", "1000")
@@ -88,13 +98,13 @@ def test_volume_moves_there_and_back(cluster: Cluster) -> None:
         assert hashlib.md5(data).hexdigest() in cluster.pyswarm("m1", "exec", "db", "md5sum", "/data/rows")
 
 
-def test_overlay_address_offers_only_the_relay(cluster: Cluster) -> None:
+def check_that_the_overlay_address_offers_only_the_relay(cluster: Cluster) -> None:
     address = overlay_address(cluster.nodes()["m1"]["ID"])
     assert on_host(cluster.host("w2"), partial(accepts, address, RELAY_PORT))
     assert not on_host(cluster.host("w2"), partial(accepts, address, MANAGER_PORT))
 
 
-def test_closed_relay_port_is_a_finding_about_its_node(cluster: Cluster) -> None:
+def close_a_relay_port(cluster: Cluster) -> None:
     w1 = cluster.host("w1")
     w1.run("nft", CLOSED_RELAY)
     wait_for("the finding", lambda: ("w1", "relay-port") in [item[:2] for item in problems(cluster)], 180)
@@ -103,7 +113,7 @@ def test_closed_relay_port_is_a_finding_about_its_node(cluster: Cluster) -> None
     wait_for("no problem is left", lambda: not problems(cluster), 180)
 
 
-def test_two_nodes_behind_nats_are_named(cluster: Cluster) -> None:
+def join_behind_a_second_nat(cluster: Cluster) -> None:
     join(cluster, "w3")
     cluster.pyswarm("m1", "service", "rm", "site")
     wait_for("both are named", lambda: {item[0] for item in problems(cluster)} == {"w2", "w3"}, 120)

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.databases import PASSWORD, Database, load_postgres
 from tests.support.lab.images import build_images, load_images
@@ -105,6 +106,7 @@ def test_good_deployments_fail_no_request_and_bad_ones_are_undone(project: Proje
     assert project.count("two beats") == 0
 
 
+@spoils_fixtures
 def test_plan_announces_the_outage_of_the_database_which_never_has_two_containers(project: Project) -> None:
     project.write("last")
     file = project.folder / "compose.yaml"

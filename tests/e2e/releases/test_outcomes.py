@@ -24,8 +24,9 @@ def cluster() -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def shop(cluster: Cluster, tmp_path: Path) -> Shop:
-    return Shop(cluster, tmp_path)
+def shop(cluster: Cluster, tmp_path: Path) -> Iterator[Shop]:
+    yield (shop := Shop(cluster, tmp_path))
+    shop.run("rm", "shop")
 
 
 def test_first_deployment_that_only_crashes_shows_the_output_once(shop: Shop) -> None:

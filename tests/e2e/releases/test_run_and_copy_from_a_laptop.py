@@ -15,6 +15,7 @@ import pytest
 from core.settings.one_offs import LEASE_SECONDS
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from tests.support.commands.pyswarm_cli import on_a_terminal
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import PYSWARM, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.one_offs import compose_file, deploy_shop, jobs
 from tests.support.system.ssh import Laptop
@@ -226,8 +227,8 @@ def test_copy_errors_name_the_path(laptop: Laptop, name: str, tmp_path: Path) ->
         assert (refused.exit, text in refused.stderr) == (1, True), refused
 
 
+@spoils_fixtures
 def test_job_outlives_its_lease_only_while_its_manager_runs(cluster: Cluster, laptop: Laptop) -> None:
-    """This test comes last, because it kills the daemon of m1."""
     with laptop.start("stack", "run", "shop_native", "cat") as process:
         wait_for("the job exists", lambda: jobs(cluster))
         time.sleep(LEASE_SECONDS + 5)

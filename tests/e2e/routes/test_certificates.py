@@ -14,6 +14,7 @@ from playwright.async_api import Error
 
 from pyswarm.tools.dev import LabError
 from tests.support.data.own_certificates import Files, OwnAuthority
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import CONFIG, Cluster, new_hosts
 from tests.support.lab.routes import compose_backend, curl, wait_for_status
 from tests.support.servers.browser import start_browser, trust, visit
@@ -165,6 +166,7 @@ def test_no_private_key_is_in_a_log_or_in_a_file_that_users_can_read(cluster: Cl
         assert [log for log in logs if b"PRIVATE KEY" in log.read_bytes()] == []
 
 
+@spoils_fixtures
 def test_backup_restores_certificates_and_keys(cluster: Cluster, folder: Path, pebble: Pebble) -> None:
     flags, passphrase = ("--passphrase-file", "-", str(folder / "backup")), b"a long enough passphrase\n"
     leaves = {name: leaf_for(cluster, name) for name in ("shop.test", ACME_HOST, OWN_HOST)}

@@ -9,6 +9,7 @@ import pytest
 
 from core.settings.routes import ROUTER_NAME
 from pyswarm.tools.dev import Host
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.route_load import route_load
 from tests.support.lab.routes import compose_backend, curl, grpc_channel, wait_for_status
@@ -121,6 +122,7 @@ def test_wrong_route_of_another_stack_costs_no_request(cluster: Cluster, root: P
     assert not load.failures
 
 
+@spoils_fixtures
 def test_routes_work_while_all_managers_are_off(cluster: Cluster, root: Path) -> None:
     cluster.wait_running(ROUTER_NAME, 5)
     for name in ("m1", "m2", "m3"):

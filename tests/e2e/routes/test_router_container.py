@@ -11,6 +11,7 @@ import pytest
 
 from core.settings.routes import ROUTER_NAME
 from pyswarm.tools.dev.init import ENGINE_SOCKET
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.routes import create_backend, curl, wait_for_status
 from tests.support.waiting import wait_for
@@ -63,6 +64,7 @@ def test_router_stops_by_itself_and_leaves_no_files(cluster: Cluster) -> None:
     assert b"All workers exited" in cluster.host("m1").run("pyswarm", "service", "logs", ROUTER_NAME).stderr
 
 
+@spoils_fixtures
 async def test_lost_manager_with_a_task_and_a_restarted_daemon_cost_no_request(cluster: Cluster) -> None:
     w1 = cluster.host("w1")
     cluster.wait_running("web", 2)

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.backups import (
     VOLUME,
     backed_up_database,
@@ -104,5 +105,6 @@ def test_mode_stop_replaces_the_task_once_and_a_trial_has_the_rows_and_the_dump(
     wait_for("the trial has ended", lambda: not cluster.containers("m1"))
 
 
+@spoils_fixtures
 def test_backup_under_load_is_restored_after_the_loss_of_the_home(cluster, database):
     check_restore_after_loss(cluster, database)

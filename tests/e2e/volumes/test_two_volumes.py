@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import Cluster
 from tests.support.lab.databases import DATA, IMAGE, TIMEOUT, Database, Writer, postgres_cluster, postgres_flags
 from tests.support.lab.moves import inspect
@@ -121,7 +122,15 @@ def test_one_command_restores_both_removed_volumes_after_a_new_deployment(cluste
         cluster.pyswarm("m1", "volume", "update", name, "--backup", "offsite")
 
 
-def test_standby_copies_are_promoted_together_after_the_loss_of_the_home(cluster, database):
+@spoils_fixtures
+def test_standby_copies_are_promoted_together_and_a_recovery_skips_an_incomplete_backup(
+    cluster, database, target
+) -> None:
+    lose_the_home_and_promote_the_copies(cluster, database)
+    recover_after_a_backup_of_only_one_volume(cluster, database, target)
+
+
+def lose_the_home_and_promote_the_copies(cluster, database):
     def have_copies() -> bool:
         times = {inspect(cluster, name)["Standby"].get("DataAt") for name in VOLUMES}
         return len(times) == 1 and None not in times
@@ -137,7 +146,7 @@ def test_standby_copies_are_promoted_together_after_the_loss_of_the_home(cluster
     restore_and_check(cluster, database, before, "wal", "--from", "standby", "--node-is-off")
 
 
-def test_recovery_skips_a_backup_that_has_stored_only_one_volume(cluster, database, target):
+def recover_after_a_backup_of_only_one_volume(cluster, database, target):
     new_repository(target / "_cluster")
     cluster.pyswarm("m1", "update", "--backup", "offsite")
     cluster.pyswarm("m1", "backup")

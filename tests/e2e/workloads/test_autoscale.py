@@ -11,6 +11,7 @@ import pytest
 
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from tests.e2e.workloads.cpu_load import at_fixed_rate, compose_cpu_server, cpu_load
+from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import SERVE, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.routes import curl, wait_for_status
 from tests.support.waiting import wait_for
@@ -184,6 +185,7 @@ def test_neither_a_busy_start_nor_a_full_cluster_leads_to_the_maximum(shop: Stac
     assert "insufficient resources" in explanation
 
 
+@spoils_fixtures
 def test_frozen_worker_and_lost_leader_do_not_lower_the_count(shop: Stack) -> None:
     """The service starts at its maximum. So no failure can raise the count, which would rightly fall again later."""
     cluster, down_after = shop.cluster, 30

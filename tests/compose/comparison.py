@@ -13,6 +13,7 @@ from core.errors import InvalidArgument
 from pyswarm.client.compose.load import load
 from pyswarm.client.compose.output import compose_file
 from tests.support.compose_meaning import differences, of_compose, of_stack
+from tests.support.system.conda import conda_program
 
 _COMPOSE = "docker-compose=5.5.1"
 _INSTALLATION = Path(__file__).parents[2] / ".clients/compose-5.5.1"

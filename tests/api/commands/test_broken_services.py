@@ -24,7 +24,7 @@ from core.model import (
     TaskState,
 )
 from manager.diagnosis.containers import with_facts
-from manager.queries.finding import Code, Finding, Severity
+from manager.finding import Code, Finding, Severity
 from proto.streams_pb2 import ContainerFacts, HealthResult
 from pyswarm.client.progress.stack import ServiceProgress, warnings_of
 from pyswarm.client.texts.findings import findings_of, lines_of

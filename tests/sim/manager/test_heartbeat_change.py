@@ -10,6 +10,7 @@ from core.clock import SECOND
 from core.model import NodeState
 from manager.control.api import NO_ROTATIONS
 from manager.state.store import Transaction
+from manager.transactions.cluster import update_cluster
 from tests.support.fakes.programs import ProgramLoop
 from tests.support.memory.large_cluster import ADDRESSES, Costs, Disturbances, LargeCluster, LoopClock, settle
 

@@ -3,7 +3,7 @@
 import pytest
 
 from core.model import Node
-from manager.queries import paths
+from manager.rules import paths
 from tests.support.cluster_sim.path_run import NETWORK, PathSimulation
 from tests.support.cluster_sim.run import seeds
 

@@ -9,7 +9,7 @@ import aiohttp
 
 from core.clock import SECOND
 from core.model import ContainerStatus, LogLine, Protocol, Service, Task, TaskState, TaskStatus
-from manager.queries.tasks import is_live
+from manager.rules.tasks import is_live
 from manager.state.store import Transaction
 from proto.streams_pb2 import ContainerFacts, HealthResult, ListeningSocket, StreamFrame, StreamRequest
 from pyswarm.dashboard.views.pages import read_page, reads_for, view_of

@@ -18,7 +18,7 @@ from core.model import (
     TaskSpec,
 )
 from manager.diagnosis.risks import risks_of
-from manager.queries.finding import Finding
+from manager.finding import Finding
 from tests.support.memory.control_world import ControlWorld
 from tests.support.memory.small_cluster import SmallCluster
 

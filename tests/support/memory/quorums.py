@@ -4,9 +4,9 @@ from dataclasses import replace
 
 from core.model import ManagerStatus, NodeSpec, NodeState, NodeVolumes, Reachability, ServiceSpec, Task, UpdateConfig
 from core.settings.quorum import LABEL
-from manager.control.nodes import update_node
 from manager.diagnosis import Code, of_service
 from manager.diagnosis.risks import risks_of
+from manager.transactions.nodes import update_node
 from tests.support.memory.stage import make_node
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 

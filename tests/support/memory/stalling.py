@@ -4,9 +4,9 @@ from dataclasses import replace
 
 from core.model import NodeSpec, Role, Task, TaskState
 from core.settings.releases import ACTIVE, State
-from manager.control.nodes import remove_node
 from manager.diagnosis import of_service
 from manager.dispatcher.nodes import Machine, register
+from manager.transactions.nodes import remove_node
 from tests.support.memory.releases import release_of
 from tests.support.memory.site import Site
 from tests.support.memory.small_cluster import SmallCluster

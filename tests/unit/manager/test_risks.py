@@ -25,7 +25,7 @@ from core.settings.routes import route_labels
 from core.settings.volumes import BACKUP
 from core.versions import FORMER_AVAILABILITY
 from manager.diagnosis.risks import risks_of
-from manager.queries.finding import Code, Finding
+from manager.finding import Code, Finding
 from tests.support.memory.explaining import risks
 from tests.support.memory.site_specs import web
 from tests.support.memory.small_cluster import spec

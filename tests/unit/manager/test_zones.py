@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from core.clock import MILLISECOND
 from core.model import NodeSpec, Placement, Service, ServiceSpec
 from core.settings.zones import PREFER_ZONE, ZONE
-from manager.queries.finding import Code, SubjectKind
+from manager.finding import Code, SubjectKind
 from tests.support.memory.explaining import risks
 from tests.support.memory.layouts import deploy, moves
 from tests.support.memory.network_world import BACK, INGRESS, World, node, peer, task

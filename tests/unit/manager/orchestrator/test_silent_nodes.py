@@ -21,12 +21,10 @@ from core.model import (
 )
 from core.settings.releases import Cause, State
 from core.settings.volumes import HOMES
-from manager.control.validation.cluster import validate_cluster_spec
 from manager.diagnosis import of_service
 from manager.hazards.nodes import of_drain
 from manager.rules.last_servers import last_servers, may_need
 from manager.rules.nodes import is_silent
-from manager.transactions.nodes import remove_node
 from manager.validation.cluster import validate_cluster_spec
 from tests.support.memory.clock_steps import step_clock
 from tests.support.memory.releases import migration, release_of, server

@@ -24,6 +24,7 @@ from core.settings.sidecars import SIDECAR_OF
 from core.settings.stops import StopReason
 from manager.stops.gate import why_must_stay
 from manager.stops.guards import Awaited
+from manager.transactions.networks import create_network
 from tests.support.memory.quorums import Members, database
 from tests.support.memory.releases import migration, request_for, server, submit
 from tests.support.memory.site_specs import ONE_AT_A_TIME, reserving, web, with_task

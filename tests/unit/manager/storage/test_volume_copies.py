@@ -33,6 +33,7 @@ from manager.diagnosis.risks import risks_of
 from manager.releases.stopping import stop_services
 from manager.storage.volumes import commands, problems
 from manager.storage.volumes.orders import orders_for
+from manager.transactions import secrets_and_configs
 from tests.support.memory.volume_cluster import VolumeCluster, back_up, copy_to_standby, mount, using
 
 

@@ -28,7 +28,6 @@ from core.settings.labels import STACK
 from core.settings.quorum import LABEL
 from core.settings.releases import State
 from core.settings.volumes import BACKUP
-from manager.control.releases.stopping import start_services, stop_services
 from manager.diagnosis import Code, Phase, Severity, status_of
 from manager.hazards.judge import hazards_of
 from manager.hazards.proposal import Proposal
@@ -37,7 +36,6 @@ from manager.releases.stopping import start_services, stop_services
 from manager.rules.conditions import serves
 from manager.state.store.level import TooNew
 from manager.storage.volumes import commands
-from manager.transactions.nodes import update_node
 from pyswarm.daemon.metrics.cluster import LeaderCollector
 from tests.support.memory.quorums import NEEDED, Members, database
 from tests.support.memory.releases import release_of, request_for, server, submit

@@ -23,8 +23,8 @@ LEVEL_0_6 = 8
 """Version 0.6.0 adds the plans of releases, the reasons of stops, the stacks' variables, and tasks that are prepared
 before the stop of the task that they replace."""
 LEVEL_0_7 = 9
-"""Version 0.7.0 adds what the managers know of nodes' clocks, devices, mounts and NATs, and the encryption of
-existing networks."""
+"""Version 0.7.0 adds what the managers know of nodes' clocks, devices, mounts and NATs, the encryption of
+existing networks, and codes for states that had only a text."""
 LEVEL = LEVEL_0_7
 """The level of this version."""
 LEVEL_HEADER = "Pyswarm-Feature-Level"

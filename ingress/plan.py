@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from core.errors import InvalidArgument
 from core.model import Backend, Binding, IngressNetwork, IngressState, PortError, Protocol, PublishedPort
-from core.settings.port_handover import STILL_BOUND, TAKEN_OVER
+from core.settings.port_handover import STILL_BOUND, TAKEN_OVER, Takeover
 from ingress.control import parse_text
 
 ExportKey = tuple[str, int]
@@ -166,11 +166,14 @@ def with_takeovers(unbound: Sequence[PortError], taken_over: Sequence[PublishedP
     """Return the errors `unbound`, with one report for each service in place of those about the ports `taken_over`."""
     errors, taken = {error.binding for error in unbound}, {port.binding for port in taken_over}
     waiting = {port.service_id for port in taken_over if port.binding in errors}
-    reports = (
-        PortError(port.published_port, STILL_BOUND if service in waiting else TAKEN_OVER, port.protocol, port.host_ip)
-        for service, port in {port.service_id: port for port in taken_over}.items()
-    )
+    by_service = {port.service_id: port for port in taken_over}
+    reports = (_takeover_report(port, is_bound=service in waiting) for service, port in by_service.items())
     return (*reports, *(error for error in unbound if error.binding not in taken))
+
+
+def _takeover_report(port: PublishedPort, is_bound: bool) -> PortError:
+    message, takeover = (STILL_BOUND, Takeover.STILL_BOUND) if is_bound else (TAKEN_OVER, Takeover.DONE)
+    return PortError(port.published_port, message, port.protocol, port.host_ip, takeover)
 
 
 def _is_reached(backend: Backend, network: IngressNetwork) -> bool:

@@ -249,6 +249,8 @@ class Finding:
     """The function that collects the findings about an object sets it, with `about`."""
     services: tuple[str, ...] = ()
     """In the list of all findings: the names of the services that the finding concerns."""
+    replaces_data: bool = False
+    """Whether the command replaces data, so that it is only for the time after a loss."""
 
     @property
     def advice(self) -> str:

@@ -2068,10 +2068,12 @@ class PortError(_message.Message):
     MESSAGE_FIELD_NUMBER: _builtins.int
     PROTOCOL_FIELD_NUMBER: _builtins.int
     HOST_IP_FIELD_NUMBER: _builtins.int
+    TAKEOVER_FIELD_NUMBER: _builtins.int
     published_port: _builtins.int
     message: _builtins.str
     protocol: _builtins.int
     host_ip: _builtins.str
+    takeover: _builtins.str
     def __init__(
         self,
         *,
@@ -2079,10 +2081,11 @@ class PortError(_message.Message):
         message: _builtins.str = ...,
         protocol: _builtins.int = ...,
         host_ip: _builtins.str = ...,
+        takeover: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["host_ip", b"host_ip", "message", b"message", "protocol", b"protocol", "published_port", b"published_port"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["host_ip", b"host_ip", "message", b"message", "protocol", b"protocol", "published_port", b"published_port", "takeover", b"takeover"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2732,6 +2735,7 @@ class Service(_message.Message):
     IS_PASSIVE_FIELD_NUMBER: _builtins.int
     IS_STOPPED_FIELD_NUMBER: _builtins.int
     HAS_RUN_FIELD_NUMBER: _builtins.int
+    IS_BLOCKED_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     spec_version: _builtins.int
     error: _builtins.str
@@ -2741,6 +2745,7 @@ class Service(_message.Message):
     is_passive: _builtins.bool
     is_stopped: _builtins.bool
     has_run: _builtins.bool
+    is_blocked: _builtins.bool
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -2786,10 +2791,11 @@ class Service(_message.Message):
         is_passive: _builtins.bool = ...,
         is_stopped: _builtins.bool = ...,
         has_run: _builtins.bool = ...,
+        is_blocked: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["autoscale", b"autoscale", "cron", b"cron", "endpoint", b"endpoint", "job_status", b"job_status", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance", b"rebalance", "release", b"release", "spec", b"spec", "trial", b"trial", "update_status", b"update_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["autoscale", b"autoscale", "changed_by", b"changed_by", "cron", b"cron", "endpoint", b"endpoint", "error", b"error", "halted", b"halted", "has_run", b"has_run", "id", b"id", "is_passive", b"is_passive", "is_stopped", b"is_stopped", "job_status", b"job_status", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance", b"rebalance", "release", b"release", "spec", b"spec", "spec_version", b"spec_version", "trial", b"trial", "update_status", b"update_status", "wait_reason", b"wait_reason"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["autoscale", b"autoscale", "changed_by", b"changed_by", "cron", b"cron", "endpoint", b"endpoint", "error", b"error", "halted", b"halted", "has_run", b"has_run", "id", b"id", "is_blocked", b"is_blocked", "is_passive", b"is_passive", "is_stopped", b"is_stopped", "job_status", b"job_status", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance", b"rebalance", "release", b"release", "spec", b"spec", "spec_version", b"spec_version", "trial", b"trial", "update_status", b"update_status", "wait_reason", b"wait_reason"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2964,6 +2970,7 @@ class TaskStatus(_message.Message):
     EVICTED_MEMORY_FIELD_NUMBER: _builtins.int
     IS_HOST_OOM_FIELD_NUMBER: _builtins.int
     FETCHED_AT_FIELD_NUMBER: _builtins.int
+    CODE_FIELD_NUMBER: _builtins.int
     timestamp: _builtins.int
     state: _builtins.int
     message: _builtins.str
@@ -2977,6 +2984,7 @@ class TaskStatus(_message.Message):
     evicted_memory: _builtins.int
     is_host_oom: _builtins.bool
     fetched_at: _builtins.int
+    code: _builtins.str
     @_builtins.property
     def container(self) -> Global___ContainerStatus: ...
     @_builtins.property
@@ -3002,10 +3010,11 @@ class TaskStatus(_message.Message):
         evicted_memory: _builtins.int = ...,
         is_host_oom: _builtins.bool = ...,
         fetched_at: _builtins.int = ...,
+        code: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "readiness", b"readiness"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "err", b"err", "evicted_memory", b"evicted_memory", "fetched_at", b"fetched_at", "has_pool", b"has_pool", "has_written", b"has_written", "is_converting", b"is_converting", "is_host_oom", b"is_host_oom", "message", b"message", "ports", b"ports", "readiness", b"readiness", "shortage", b"shortage", "start_failed", b"start_failed", "started_at", b"started_at", "state", b"state", "timestamp", b"timestamp"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["code", b"code", "container", b"container", "err", b"err", "evicted_memory", b"evicted_memory", "fetched_at", b"fetched_at", "has_pool", b"has_pool", "has_written", b"has_written", "is_converting", b"is_converting", "is_host_oom", b"is_host_oom", "message", b"message", "ports", b"ports", "readiness", b"readiness", "shortage", b"shortage", "start_failed", b"start_failed", "started_at", b"started_at", "state", b"state", "timestamp", b"timestamp"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3726,10 +3735,14 @@ class DataLeft(_message.Message):
     HOSTNAME_FIELD_NUMBER: _builtins.int
     AT_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
+    IS_OTHER_COPY_FIELD_NUMBER: _builtins.int
+    WAS_MISSING_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     hostname: _builtins.str
     at: _builtins.int
     reason: _builtins.str
+    is_other_copy: _builtins.bool
+    was_missing: _builtins.bool
     def __init__(
         self,
         *,
@@ -3737,10 +3750,12 @@ class DataLeft(_message.Message):
         hostname: _builtins.str = ...,
         at: _builtins.int = ...,
         reason: _builtins.str = ...,
+        is_other_copy: _builtins.bool = ...,
+        was_missing: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "hostname", b"hostname", "node_id", b"node_id", "reason", b"reason"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "hostname", b"hostname", "is_other_copy", b"is_other_copy", "node_id", b"node_id", "reason", b"reason", "was_missing", b"was_missing"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3786,6 +3801,7 @@ class VolumeTransfer(_message.Message):
     PARTNER_SNAPSHOTS_FIELD_NUMBER: _builtins.int
     ADDS_PARTNERS_FIELD_NUMBER: _builtins.int
     IS_FORCED_FIELD_NUMBER: _builtins.int
+    IS_CANCELLED_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     to_node: _builtins.str
     step: _builtins.int
@@ -3801,6 +3817,7 @@ class VolumeTransfer(_message.Message):
     restored_id: _builtins.str
     adds_partners: _builtins.bool
     is_forced: _builtins.bool
+    is_cancelled: _builtins.bool
     @_builtins.property
     def partner_snapshots(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     def __init__(
@@ -3822,10 +3839,11 @@ class VolumeTransfer(_message.Message):
         partner_snapshots: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         adds_partners: _builtins.bool = ...,
         is_forced: _builtins.bool = ...,
+        is_cancelled: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["adds_partners", b"adds_partners", "attempt", b"attempt", "data_at", b"data_at", "error", b"error", "id", b"id", "is_forced", b"is_forced", "node_is_off", b"node_is_off", "of_volume", b"of_volume", "partner_snapshots", b"partner_snapshots", "restored_id", b"restored_id", "snapshot", b"snapshot", "started_at", b"started_at", "step", b"step", "step_at", b"step_at", "target", b"target", "to_node", b"to_node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["adds_partners", b"adds_partners", "attempt", b"attempt", "data_at", b"data_at", "error", b"error", "id", b"id", "is_cancelled", b"is_cancelled", "is_forced", b"is_forced", "node_is_off", b"node_is_off", "of_volume", b"of_volume", "partner_snapshots", b"partner_snapshots", "restored_id", b"restored_id", "snapshot", b"snapshot", "started_at", b"started_at", "step", b"step", "step_at", b"step_at", "target", b"target", "to_node", b"to_node"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -51,6 +51,8 @@ class Service:
     """Why the allocator cannot assign ports or virtual IPs."""
     wait_reason: str = ""
     """Why the tasks of a new or started service wait for another service. Empty once the tasks may start."""
+    is_blocked: bool = False
+    """Whether only a user can end that wait."""
     changed_by: str = ""
     """Who has changed, stopped, started or removed the service, such as `root on m1 with docker`, or `the cluster`.
 

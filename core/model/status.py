@@ -174,6 +174,8 @@ class PortError:
     message: str = ""
     protocol: Protocol = Protocol.TCP
     host_ip: str = ""
+    takeover: str = ""
+    """A `core.settings.port_handover.Takeover`, if this is no error but the report of a takeover."""
 
     @property
     def binding(self) -> Binding:
@@ -315,6 +317,24 @@ class Readiness:
     """Whether `port` is a UDP port."""
 
 
+class StatusCode(StrEnum):
+    """What a task's message or error says, for programs. Nodes send these values, so they never change."""
+
+    WAITS_FOR_SLOT = "waits-for-slot"
+    """The task of an ordered service waits for the slot before its own."""
+    WAITS_FOR_DATA = "waits-for-data"
+    """No node can take the task with its volumes."""
+    NEVER_PLACED = "never-placed"
+    """The task was stopped before it had a node."""
+    REJECTED_BY_MANAGER = "rejected-by-manager"
+    EXITED = "exited"
+    """The process has ended with an exit code other than 0, and the node knows no cause."""
+    OUT_OF_MEMORY = "out-of-memory"
+    HOST_RESTARTED = "host-restarted"
+    REMOVED = "removed"
+    """Another program has removed the container or its network."""
+
+
 @dataclass(frozen=True, slots=True)
 class TaskStatus:
     timestamp: int = 0
@@ -344,6 +364,8 @@ class TaskStatus:
     """Whether the task was killed for its node's memory, and not for its own limit."""
     fetched_at: int = 0
     """When the node last reported that the task's images were arriving, by its clock. It stays after they have."""
+    code: str = ""
+    """A StatusCode; empty for most statuses. A newer node can send other values."""
 
     @property
     def killed_after(self) -> int:

@@ -51,6 +51,10 @@ class DataLeft:
     at: int = 0
     reason: str = ""
     """Why that node could not be used, such as `is down`."""
+    is_other_copy: bool = False
+    """Whether nothing was left behind: the volume has its data, and that node has another volume of this name."""
+    was_missing: bool = False
+    """Whether that node had lost the volume."""
 
 
 class TransferStep(IntEnum):
@@ -96,6 +100,8 @@ class VolumeTransfer:
     """Whether the other volumes of the snapshot's pause join this restore when the node reports them."""
     is_forced: bool = False
     """Whether a move may take a service below its quorum."""
+    is_cancelled: bool = False
+    """Whether the step FAILED was wanted: a user has cancelled the transfer, or its drain has ended."""
 
     @property
     def is_active(self) -> bool:

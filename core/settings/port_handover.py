@@ -1,5 +1,7 @@
 """The service label with which `pyswarm migrate` moves published ports between Docker Swarm and pyswarm."""
 
+from enum import StrEnum
+
 LABEL = "pyswarm.port-handover"
 CLOSED = "closed"
 """No node opens the service's ports in mode ingress, so its tasks can start while Swarm serves the clients."""
@@ -9,7 +11,14 @@ TAKE_OVER = "take-over"
 TAKEN_OVER = "the ports are being taken over from Docker Swarm"
 """Each node reports this as an error of the service's ports once it has applied TAKE_OVER.
 
-Daemons compare the text, so it must not change.
+Managers before version 0.7.0 compare the text, so it must not change.
 """
 STILL_BOUND = f"{TAKEN_OVER}, and are still in use"
 """The report of a node whose relay cannot bind all these ports yet."""
+
+
+class Takeover(StrEnum):
+    """Nodes send these values, so they never change."""
+
+    DONE = "done"
+    STILL_BOUND = "still-bound"

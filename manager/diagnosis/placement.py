@@ -7,7 +7,6 @@ from core.model import Node, NodeState, Service, ServiceMode, Task, TaskState
 from core.words import pluralize, shortened
 from manager.finding import Code, Finding, Severity, severity_of_wait
 from manager.orchestrator.ordered import waits_for_slot
-from manager.orchestrator.start_conditions import is_blocked
 from manager.rules.clients import is_switching
 from manager.rules.constraints import unmet_by_all
 from manager.rules.nodes import hostname_of, is_silent
@@ -63,7 +62,7 @@ def unplaced(view: View, service: Service, live: Sequence[Task], now: int) -> It
     if not (waiting or service.error or service.wait_reason):
         return
     is_refused = any(task.status.err and not waits_for_slot(task) for task in waiting)
-    if service.error or (is_blocked(service.wait_reason) if service.wait_reason else is_refused):
+    if service.error or (service.is_blocked if service.wait_reason else is_refused):
         severity = Severity.ERROR
     else:
         since = min((task.meta.created_at for task in waiting), default=service.meta.updated_at)

@@ -14,6 +14,7 @@ from core.model import (
     RestartPolicy,
     Service,
     Shortage,
+    StatusCode,
     Task,
     TaskState,
     TeamSpec,
@@ -94,33 +95,34 @@ _KEYS_IN_FILE = {
 _OUT_OF_MEMORY = Remedy("the service has no memory limit, so {host} probably lacks memory; to set one", _SET_MEMORY)
 _NODE_IS_FULL = Remedy("give {host} more memory, or limit the service to what the node can spare", _SET_MEMORY)
 _NEW_TASK_LACKS_MEMORY = "give {host} more memory; if the new task fits without the old one, use the order stop-first"
-_OOM = "(OOM)"
-_POWER_LOSS = "its host lost power or was restarted"
-_REMOVED = "was removed, but not by pyswarm"
 _EXIT_CODES_OF_A_STOP = (0, 130, 131, 137, 143, 255)
 """A clean exit, SIGINT, SIGQUIT, SIGKILL, SIGTERM, and the engine's code for an exit that it has missed."""
 _CHECK_THE_ENGINE = (
     "the service needs no change; unless a user has stopped the container, run `journalctl --unit docker` on {host}"
 )
 _EXIT_CODES = {
-    "(126)": "that a command is not executable",
-    "(127)": "that a command or library was not found",
-    "(132)": "the signal SIGILL: the program needs another CPU",
-    "(134)": "the signal SIGABRT: the program has aborted",
-    "(135)": "the signal SIGBUS: the program has crashed",
-    "(137)": "the signal SIGKILL",
-    "(139)": "the signal SIGSEGV: the program has crashed",
-    "(143)": "the signal SIGTERM",
+    126: "that a command is not executable",
+    127: "that a command or library was not found",
+    132: "the signal SIGILL: the program needs another CPU",
+    134: "the signal SIGABRT: the program has aborted",
+    135: "the signal SIGBUS: the program has crashed",
+    137: "the signal SIGKILL",
+    139: "the signal SIGSEGV: the program has crashed",
+    143: "the signal SIGTERM",
 }
 _CORRECT_THE_COMMAND = "correct the service's command or entrypoint: it must be an executable file in the image"
 _CHECK_THE_VOLUME = (
     f"if the volume is a share, {CHECK_THE_SERVER}; `no such device` means that the node's kernel lacks its type. To "
     "correct its options, give the volume a new name, because it keeps those of its creation"
 )
+_REMEDIES_BY_CODE: dict[str, str | Remedy] = {
+    StatusCode.HOST_RESTARTED: "the service needs no change; to see why {host} stopped, run "
+    "`journalctl --boot=-1 --pager-end` there",
+    StatusCode.REMOVED: "the service needs no change; to see what {host} has removed, run "
+    "`docker events --since 1h --until 0s --filter event=destroy` there",
+    StatusCode.OUT_OF_MEMORY: _OUT_OF_MEMORY,
+}
 _REMEDIES: dict[str, str | Remedy] = {
-    _POWER_LOSS: "the service needs no change; to see why {host} stopped, run `journalctl --boot=-1 --pager-end` there",
-    _REMOVED: "the service needs no change; to see what {host} has removed, run `docker events --since 1h --until 0s "
-    "--filter event=destroy` there",
     "this node cannot set up network": _SOLVE,
     "tasks on this node cannot use networks": _SOLVE,
     _MISSING_IMAGE: Remedy(
@@ -143,7 +145,6 @@ _REMEDIES: dict[str, str | Remedy] = {
     "that have it, or publish the port without mode=host",
     "protocol not supported": "run `modprobe sctp` on {host}, or publish the port without mode=host: the engine can "
     "publish SCTP ports only if the kernel has SCTP sockets",
-    _OOM: _OUT_OF_MEMORY,
     "unhealthy container": Remedy(
         "correct the health check or the program; if the program starts slowly", _SET_START_PERIOD
     ),
@@ -204,7 +205,8 @@ def reason_of(task: Task) -> str:
         return INTERRUPTED if task.status.err in ("", INTERRUPTED) else f"{task.status.err}: {INTERRUPTED}"
     if task.status.state is TaskState.COMPLETE and has_failed(task):
         return task.status.err or _ENDING_COMMAND
-    meaning = _EXIT_CODES.get(task.status.err.removeprefix("task: non-zero exit "))
+    container = task.status.container if task.status.code == StatusCode.EXITED else None
+    meaning = _EXIT_CODES.get(container.exit_code) if container else None
     reason = f"{task.status.err}, which usually means {meaning}" if meaning else task.status.err
     if task.status.shortage and not task.status.evicted_memory:
         reason += f"; its node lacked {named([task.status.shortage])}"
@@ -220,7 +222,7 @@ def is_fault_of_the_host(task: Task) -> bool:
 
 def was_ended_by_host(task: Task) -> bool:
     """Return whether a power loss, a reboot, the engine or a user of the host has ended the task."""
-    return was_stopped_by_engine(task) or any(part in task.status.err for part in (_POWER_LOSS, _REMOVED))
+    return was_stopped_by_engine(task) or task.status.code in (StatusCode.HOST_RESTARTED, StatusCode.REMOVED)
 
 
 def was_stopped_by_engine(task: Task) -> bool:
@@ -228,7 +230,7 @@ def was_stopped_by_engine(task: Task) -> bool:
     container = task.status.container
     if container is None or not container.was_interrupted or container.exit_code not in _EXIT_CODES_OF_A_STOP:
         return False
-    return not any(part in task.status.err for part in (_POWER_LOSS, _OOM))
+    return task.status.code not in (StatusCode.HOST_RESTARTED, StatusCode.OUT_OF_MEMORY)
 
 
 def unserved_ports(view: View, service: Service) -> dict[str, str]:
@@ -337,6 +339,8 @@ def _template(task: Task) -> str | Remedy:
             return _REACH_THE_REGISTRY
         if STACK in task.spec.container.labels:
             return _CORRECT_THE_FILE
+    if task.status.code in _REMEDIES_BY_CODE:
+        return _REMEDIES_BY_CODE[task.status.code]
     has_no_output = task.status.state is TaskState.REJECTED or task.status.err.startswith("starting container failed")
     usual = Remedy("change the service's spec", _KEEP_AWAY) if has_no_output else _READ_LOGS
     return next((advice for part, advice in _REMEDIES.items() if part in task.status.err), usual)

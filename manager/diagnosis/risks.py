@@ -425,7 +425,7 @@ def _wait_for_volume(view: View, volume: Volume) -> Finding:
     advice = "if the node does not come back"
     if node_count > 1 and [node.id for node in view.nodes() if node.role is Role.MANAGER] == [volume.node_id]:
         advice += ", restore the manager from the cluster's backup, and then"
-    return Finding(Code.OUTAGE, Severity.NOTE, message, advice, command=command)
+    return Finding(Code.OUTAGE, Severity.NOTE, message, advice, command=command, replaces_data=True)
 
 
 def _why_unreplaced(view: View, service: Service, lost: Sequence[Task], waiting: Sequence[Task]) -> Finding:

@@ -10,6 +10,7 @@ from core.errors import InvalidArgument, PermissionDenied
 from core.model import HiddenFiles, Task, TaskState, TaskStatus
 from core.settings.ready import MAX_OPEN_PORTS
 from manager.state.store import Transaction, View
+from manager.state.store.older_texts import status_with_code
 from proto import dispatcher_pb2 as pb
 
 MAX_TEXT = 1_000
@@ -36,7 +37,7 @@ def read_report(report: pb.StatusReport, node_id: str, view: View) -> dict[str, 
             continue
         if task.node_id != node_id:
             raise PermissionDenied(f"task {task.id} is not assigned to node {node_id}")
-        status = _checked(decode(TaskStatus, update.status))
+        status = status_with_code(_checked(decode(TaskStatus, update.status)))
         if _changes(status, task):
             statuses[task.id] = status
     return statuses
@@ -77,6 +78,8 @@ def _checked(status: TaskStatus) -> TaskStatus:
         raise InvalidArgument(f"{status.state.name} is not a state that an agent reports")
     if _bytes(status.shortage) > _MAX_NAME:
         raise InvalidArgument("the name of a shortage is too long")
+    if _bytes(status.code) > _MAX_NAME:
+        raise InvalidArgument("the code of a status is too long")
     container = status.container
     if container is not None:
         if _bytes(container.container_id) > _MAX_NAME:

@@ -13,6 +13,7 @@ from manager.dispatcher.nodes import MAX_TEXT
 from manager.networks.acks import StopTimer
 from manager.networks.ingress_state import IngressTable, NodePorts
 from manager.state.store import Commit
+from manager.state.store.older_texts import with_codes
 from manager.state.version_skew import unsupported_ports
 from proto import dispatcher_pb2 as pb
 from proto import model_pb2
@@ -98,8 +99,12 @@ class PortFeed(Feed):
 
 
 def with_port_errors(node: Node, errors: Iterable[PortError]) -> Node:
-    kept = {error.binding: replace(error, message=error.message[:MAX_TEXT]) for error in errors}
-    return replace(node, port_errors=tuple(islice(kept.values(), MAX_PORT_ERRORS)))
+    kept = {error.binding: _shortened(error) for error in errors}
+    return with_codes(replace(node, port_errors=tuple(islice(kept.values(), MAX_PORT_ERRORS))))
+
+
+def _shortened(error: PortError) -> PortError:
+    return replace(error, message=error.message[:MAX_TEXT], takeover=error.takeover[:MAX_TEXT])
 
 
 def _is_stopping(task: Task) -> bool:

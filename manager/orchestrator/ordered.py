@@ -1,14 +1,14 @@
 """Starts the slots of an ordered service upwards, each after the slot before it runs and is healthy.
 
-Only the first task of a slot waits. It stays NEW with the message `_WAITING`, so it has no addresses, node or volumes.
-The message is stored, so a new leader can tell such a task from a restarted one.
+Only the first task of a slot waits. It stays NEW, so it has no addresses, node or volumes. Its code
+WAITS_FOR_SLOT is stored, so a new leader can tell such a task from a restarted one.
 """
 
 from collections.abc import Sequence
 from dataclasses import replace
 
 from core.ids import IdSource
-from core.model import Service, Task, TaskState, TaskStatus
+from core.model import Service, StatusCode, Task, TaskState, TaskStatus
 from manager.rules.tasks import is_dirty, is_live, is_wanted, new_task
 from manager.rules.update_order import is_ordered
 from manager.rules.waits import may_still_run
@@ -19,7 +19,7 @@ _WAITING = "waiting for the previous slot"
 
 def waits_for_slot(task: Task) -> bool:
     """Return whether the task waits for the slot before its own."""
-    return task.status.message == _WAITING and task.status.state is TaskState.NEW and is_wanted(task)
+    return task.status.code == StatusCode.WAITS_FOR_SLOT and task.status.state is TaskState.NEW and is_wanted(task)
 
 
 def in_turn(view: View, service: Service, task: Task, earlier: Sequence[Task]) -> Task:
@@ -27,7 +27,7 @@ def in_turn(view: View, service: Service, task: Task, earlier: Sequence[Task]) -
     if not _must_wait(view, service, task.slot) or any(other.desired_state < TaskState.REMOVE for other in earlier):
         return task
     reason = f"waits for slot {task.slot - 1} to be healthy"
-    return replace(task, status=replace(task.status, message=_WAITING, err=reason))
+    return replace(task, status=replace(task.status, message=_WAITING, err=reason, code=StatusCode.WAITS_FOR_SLOT))
 
 
 def advance(tx: Transaction, service: Service, task: Task, ids: IdSource, now: int) -> None:

@@ -67,7 +67,9 @@ class Reaper:
         if task is None:
             return
         if not is_dead(task) and _node_was_removed(tx, task):
-            status = replace(task.status, timestamp=now, state=TaskState.ORPHANED, message="its node was removed")
+            status = replace(
+                task.status, timestamp=now, state=TaskState.ORPHANED, message="its node was removed", code=""
+            )
             task = replace(task, status=status)
             tx.update(task)
         if tx.service(task.service_id) is None:

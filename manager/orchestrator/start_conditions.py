@@ -36,28 +36,30 @@ _DISABLED = ("NONE",)
 """The `test` of a disabled health check."""
 
 
-def wait_reason(view: View, spec: ServiceSpec, has_run: bool = False) -> str:
-    """Return why a new service has to wait, such as `waits for service db to be healthy`; empty if it need not wait.
+def with_wait(view: View, service: Service, has_run: bool = False) -> Service:
+    """Return the service with the reason why it has to wait, such as `waits for service db to be healthy`, if any.
 
     A dependency can have an obstacle that only a user can remove. For a required dependency, the reason includes the
     obstacle. An optional dependency with an obstacle is ignored. If the service `has_run` before a stop, all
     dependencies are optional, except for stopped ones.
     """
+    spec = service.spec
     waits, blocked = [], []
     sidecar = settings_of(spec).sidecar
     for dependency in awaited_dependencies(view, spec, has_run):
         if sidecar is not None and dependency.service.lower() == sidecar.main.lower():
             continue  # each task waits for its own main task
-        service = view.service_by_name(dependency.service)
-        if service is not None and _is_fulfilled(view, service, dependency.condition):
+        awaited = view.service_by_name(dependency.service)
+        if awaited is not None and _is_fulfilled(view, awaited, dependency.condition):
             continue
         text = f"waits for service {dependency.service} {_GOALS[dependency.condition]}"
-        obstacle = _obstacle(view, service, dependency, spec.name)
+        obstacle = _obstacle(view, awaited, dependency, spec.name)
         if not obstacle:
             waits.append(text)
         elif dependency.required:
             blocked.append(f"{text}: {obstacle}")
-    return next(iter((*blocked, *waits)), "")
+    reason = next(iter((*blocked, *waits)), "")
+    return replace(service, wait_reason=reason, is_blocked=bool(blocked))
 
 
 def awaited_dependencies(view: View, spec: ServiceSpec, has_run: bool) -> Iterable[ServiceDependency]:
@@ -75,11 +77,6 @@ def _after_stop(view: View, spec: ServiceSpec) -> Iterator[ServiceDependency]:
             queue += [item for item in service.spec.depends_on if item not in queue]
         else:
             yield replace(dependency, required=dependency.required and is_stopped(view, service))
-
-
-def is_blocked(reason: str) -> bool:
-    """Return whether only a user can end the wait."""
-    return ": " in reason
 
 
 def _is_fulfilled(view: View, service: Service, condition: DependencyCondition) -> bool:

@@ -5,10 +5,9 @@ the cluster sets it again. So restarts, updates and scaling do not wait.
 """
 
 from collections.abc import Sequence
-from dataclasses import replace
 
 from core.model import Service, Task, TaskState
-from manager.orchestrator.start_conditions import awaited_dependencies, wait_reason
+from manager.orchestrator.start_conditions import awaited_dependencies, with_wait
 from manager.rules.sidecars import main_task_of
 from manager.state.store import Event, EventKind, Transaction
 from manager.state.worklist import Worklist
@@ -62,16 +61,16 @@ class StartOrder:
 
     def _process(self, tx: Transaction, service_id: str) -> None:
         service = tx.service(service_id)
-        reason = wait_reason(tx, service.spec, service.has_run) if service and service.wait_reason else ""
-        if not reason:
+        checked = with_wait(tx, service, service.has_run) if service and service.wait_reason else None
+        if checked is None or not checked.wait_reason:
             self._waiting = {
                 name: ids for name, waiting in self._waiting.items() if (ids := _without(waiting, service_id))
             }
-        if service is not None and service.wait_reason != reason:
-            tx.update(replace(service, wait_reason=reason))
+        if checked is not None and checked != service:
+            tx.update(checked)
             # Other services may wait for this service. Their wait reasons show whether this service also waits for
             # them, so check these services again.
-            self._check_dependents(service.spec.name)
+            self._check_dependents(checked.spec.name)
 
 
 def _without(ids: dict[str, None], removed: str) -> dict[str, None]:

@@ -1,15 +1,12 @@
 """Builds the messages of updates together with their details, so that no program has to parse a message."""
 
-import re
 from dataclasses import replace
 
 from core.model import Task, TaskState, UpdateDetails, UpdateFailure, UpdateState, UpdateStatus
+from manager.state.store.older_texts import details_in
 
 REQUESTED_ROLLBACK = "manually requested rollback"
 ROLLED_BACK = "rollback completed"
-_CANARY_FAILED = "because of the canary's errors: "
-_WAITING = re.compile(r": task \S+ waits: .*", re.DOTALL)
-_FAILURE = re.compile(r"(?:due to failure or early termination of|because) task ([^\s:;]+):? ?(.*)", re.DOTALL)
 
 
 def with_message(status: UpdateStatus, start: str, failure: UpdateFailure | None = None) -> UpdateStatus:
@@ -36,7 +33,7 @@ def task_problem(task: Task, problem: str) -> UpdateFailure:
 
 
 def canary_errors(counts: str) -> UpdateFailure:
-    return UpdateFailure(f"{_CANARY_FAILED}{counts}", cause=counts)
+    return UpdateFailure(f"because of the canary's errors: {counts}", cause=counts)
 
 
 def with_note(failure: UpdateFailure, note: str) -> UpdateFailure:
@@ -45,23 +42,10 @@ def with_note(failure: UpdateFailure, note: str) -> UpdateFailure:
 
 
 def details_of(status: UpdateStatus) -> UpdateDetails:
-    return status.details or _details_of_old_record(status.message)
+    return status.details or details_in(status.message)
 
 
 def failure_of(status: UpdateStatus) -> tuple[str, str]:
     """Return the id of the task that made the update fail, and the cause. Both are empty if nothing failed."""
     failure = details_of(status).failure or UpdateFailure()
     return failure.task_id, failure.cause
-
-
-def _details_of_old_record(message: str) -> UpdateDetails:
-    """Parse a message from before feature level 8, which has no details."""
-    summary = _WAITING.sub("", message).removeprefix(f"{ROLLED_BACK}: ")
-    if match := _FAILURE.search(summary):
-        cause = match[2].removeprefix("; ")
-        if cause.startswith("has "):
-            cause = f"it {cause}"
-        return UpdateDetails(summary, UpdateFailure(match[0], match[1], cause))
-    if counts := summary.partition(_CANARY_FAILED)[2]:
-        return UpdateDetails(summary, canary_errors(counts))
-    return UpdateDetails(summary, is_requested=summary == REQUESTED_ROLLBACK)

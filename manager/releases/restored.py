@@ -9,7 +9,7 @@ from dataclasses import replace
 from core.model import DependencyCondition, Release, Service
 from core.settings.labels import STACK
 from core.settings.releases import Action, Revert, State
-from manager.orchestrator.start_conditions import wait_reason
+from manager.orchestrator.start_conditions import with_wait
 from manager.releases.one_shots import ran_to_completion
 from manager.rules.releases import is_first, releases_of, without_restarts
 from manager.rules.sidecars import is_sidecar
@@ -44,9 +44,9 @@ def hold_back(tx: Transaction, one_shots: Sequence[Service]) -> None:
         if service.spec.name in halted:
             # Without its tasks, only the mark keeps a rollback from running the service.
             mark = replace(service.release, is_one_shot=True) if service.release else None
-            tx.change(service, halted=True, wait_reason="", release=mark)
+            tx.change(service, halted=True, wait_reason="", is_blocked=False, release=mark)
         else:
-            tx.change(service, wait_reason=wait_reason(tx, service.spec))
+            tx.update(with_wait(tx, service))
 
 
 def _is_undone(view: View, service: Service, is_awaited: bool) -> bool:

@@ -30,3 +30,5 @@ class Standing:
     """Whether all new tasks of a switch are ready, and the old ones still have the clients."""
     pools: Pools | None = None
     """Which tasks the clients with open connections use after the switch; None if no node has reported any."""
+    unplaceable: Sequence[str] = ()
+    """The services without a node for which this migration waits."""

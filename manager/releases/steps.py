@@ -238,6 +238,7 @@ def send(
         stored,
         release=ReleaseMark(release.id, release.number, now, is_revert, member.is_one_shot),
         wait_reason="" if returns else stored.wait_reason,
+        is_blocked=stored.is_blocked and not returns,
         is_passive=is_passive or stored.is_passive,
     )
     if service is not None and not is_revert:

@@ -13,7 +13,7 @@ from core.errors import FailedPrecondition, NotFound
 from core.ids import IdSource
 from core.model import CronResult, Service
 from core.settings.service import settings_of
-from manager.orchestrator.start_conditions import has_completed, wait_reason
+from manager.orchestrator.start_conditions import has_completed, with_wait
 from manager.releases.restarts import check_idle, refill
 from manager.rules.releases import services_of
 from manager.rules.sidecars import is_sidecar, main_of, members_of
@@ -68,7 +68,7 @@ def start_stopped(tx: Transaction, services: Sequence[Service], by: str, now: in
     ]
     for service in started:
         for member in members_of(tx, _rescheduled(service, now)):
-            tx.update(replace(member, wait_reason=wait_reason(tx, member.spec, member.has_run)))
+            tx.update(with_wait(tx, member, member.has_run))
 
 
 def _selected(view: View, stack: str, names: Sequence[str]) -> list[Service]:

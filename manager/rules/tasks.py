@@ -15,6 +15,7 @@ from core.model import (
     NodeState,
     Placement,
     Service,
+    StatusCode,
     Task,
     TaskSpec,
     TaskState,
@@ -34,11 +35,6 @@ from manager.state.store import Event, EventKind, View, slot_of
 
 _LATER = 2**63
 """Stands for the creation time of a task that is not stored yet."""
-NEVER_PLACED = "stopped before it had a node"
-UNMET_CONSTRAINTS = "assigned node no longer meets constraints"
-LOST_RESOURCES = "assigned node no longer has the reserved resources"
-LOST_ENCRYPTION = "assigned node can no longer encrypt networks"
-NODE_HANGS = "assigned node has a disk or an engine that hangs"
 END_OF_STREAK = 600 * SECOND
 """A task that fails after it has run for this time (ns) begins a new streak of failures."""
 _BY_ITSELF = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
@@ -97,12 +93,7 @@ def label_of(view: View, task: Task) -> str:
 
 def was_rejected_by_manager(task: Task) -> bool:
     """Return whether a manager has rejected the task. Its container may still run."""
-    return task.status.state is TaskState.REJECTED and task.status.message in (
-        UNMET_CONSTRAINTS,
-        LOST_RESOURCES,
-        LOST_ENCRYPTION,
-        NODE_HANGS,
-    )
+    return task.status.state is TaskState.REJECTED and task.status.code == StatusCode.REJECTED_BY_MANAGER
 
 
 def was_rejected_by_node(task: Task) -> bool:
@@ -111,7 +102,7 @@ def was_rejected_by_node(task: Task) -> bool:
 
 
 def was_placed(task: Task) -> bool:
-    return task.status.state >= TaskState.ASSIGNED and task.status.message != NEVER_PLACED
+    return task.status.state >= TaskState.ASSIGNED and task.status.code != StatusCode.NEVER_PLACED
 
 
 def is_unplaceable(task: Task) -> bool:

@@ -19,6 +19,8 @@ class Destination(NamedTuple):
     """Whether another node may take the task if this node cannot."""
     reason: str = ""
     """Why the task must wait."""
+    code: str = ""
+    """The StatusCode for `reason`, if one applies."""
     is_pending: bool = False
     """Whether the wait is a normal step of a start."""
     among: frozenset[str] | None = None

@@ -4,10 +4,24 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import islice
+from typing import NamedTuple
 
 from core.clock import SECOND
 from core.levels import LEVEL_0_6
-from core.model import Cluster, HostPath, Network, Node, Service, Task, TaskState, TaskStatus, Team, Volume, VolumeClaim
+from core.model import (
+    Cluster,
+    HostPath,
+    Network,
+    Node,
+    Service,
+    StatusCode,
+    Task,
+    TaskState,
+    TaskStatus,
+    Team,
+    Volume,
+    VolumeClaim,
+)
 from manager.rules.encryption import changes_requirements
 from manager.rules.impairments import hang_of
 from manager.rules.last_servers import is_avoided
@@ -15,7 +29,7 @@ from manager.rules.members import taken_nodes
 from manager.rules.nodes import is_usable, level_of_node, node_changed
 from manager.rules.pressure import may_be_node_fault
 from manager.rules.sidecars import tasks_beside
-from manager.rules.tasks import NEVER_PLACED, is_wanted, neighbours
+from manager.rules.tasks import is_wanted, neighbours
 from manager.rules.unnamed import data_for
 from manager.scheduler.bound import BoundTasks, Destination, Storage
 from manager.scheduler.failures import Failures
@@ -44,6 +58,17 @@ _FAULTY = 4
 """A higher penalty, so that a retry goes to another node even if all others are under pressure."""
 _IMPAIRED = 8
 """More than all others together, because a task there may neither start nor fail."""
+_NEVER_PLACED = "stopped before it had a node"
+
+
+class _Wait(NamedTuple):
+    """Why a task gets no node."""
+
+    reason: str
+    code: str = ""
+    """A StatusCode, if one applies."""
+    lacks_node: bool = False
+    """Whether no node suits the task, whatever its data."""
 
 
 class Scheduler:
@@ -182,7 +207,7 @@ class Scheduler:
         while self._unwanted and closed < self._max_tasks:
             task = tx.task(self._unwanted.pop())
             if task is not None and task.status.state <= TaskState.PENDING:
-                tx.change(task, status=TaskStatus(now, TaskState.SHUTDOWN, NEVER_PLACED))
+                tx.change(task, status=TaskStatus(now, TaskState.SHUTDOWN, _NEVER_PLACED, code=StatusCode.NEVER_PLACED))
                 closed += 1
         return closed
 
@@ -252,7 +277,7 @@ class Scheduler:
         for member in members:
             if not _waits(member):
                 reason = f"waits for its sidecar {member.service_name}: {member.status.err}"
-                _store_wait(tx, task, reason if member.status.err else "", now)
+                _store_wait(tx, task, _Wait(reason if member.status.err else ""), now)
                 return
         self._schedule_group(members, storage, tx, now)
 
@@ -277,7 +302,7 @@ class Scheduler:
             full = set(full_nodes(tx, self._nodes, task))
             found = self._node_for(storage, destination, batch, replaced, full, tx, now)
             if found in full and may_await_memory(tx, task):
-                found, is_pending = "waits for the memory of an old task", True
+                found, is_pending = _Wait("waits for the memory of an old task"), True
         if isinstance(found, NodeInfo):
             for member, wanted in zip(members, requirements, strict=True):
                 claims = storage.claim(tx, member, found.node, now) if member in destination.claimants else ()
@@ -287,25 +312,25 @@ class Scheduler:
                     self._bound.wake()  # waiting tasks may share a volume that has a new home
             return
         self._bound.waiting[task.id] = task.service_id
-        if len(members) > 1 and found.startswith(NO_SUITABLE_NODE):
-            found += f"; {describe_group(members, batch.requirements)}"
+        if len(members) > 1 and found.lacks_node:
+            found = _Wait(f"{found.reason}; {describe_group(members, batch.requirements)}")
         for member in members:
             _store_wait(tx, member, found, now, is_pending)
 
     def _beside_main(
         self, destination: Destination, batch: Batch, replaced: Sequence[Task], tx: Transaction
-    ) -> NodeInfo | str:
+    ) -> NodeInfo | _Wait:
         """Return the node for a sidecar whose main task has one, or the reason why the sidecar waits.
 
         The node may be paused: the main task stays there, and may need the sidecar.
         """
         info = self._nodes.get(destination.node_id)
         if info is None:
-            return destination.reason or NO_SUITABLE_NODE
+            return _Wait(destination.reason or NO_SUITABLE_NODE, destination.code, lacks_node=not destination.reason)
         self._refresh(info, tx)
         filters = [item for item in filters_for(batch.requirements) if item is not READY]
         objection = objection_of(_after_stop(info, replaced), batch.requirements, filters)
-        return info if objection is None else explain({objection: 1})
+        return info if objection is None else _Wait(explain({objection: 1}), lacks_node=True)
 
     def _node_for(
         self,
@@ -316,10 +341,10 @@ class Scheduler:
         full: Collection[NodeInfo],
         tx: Transaction,
         now: int,
-    ) -> NodeInfo | str:
+    ) -> NodeInfo | _Wait:
         """Return the node for a task that may take the room of the `replaced` ones, or the reason why it waits."""
         if destination.reason:
-            return destination.reason
+            return _Wait(destination.reason, destination.code)
         if (home := self._nodes.get(destination.node_id)) is not None:
             self._refresh(home, tx)
             filters = [item for item in filters_for(batch.requirements) if item is not READY or home.suspect]
@@ -330,13 +355,13 @@ class Scheduler:
             is_stopping = any(not claim.counts for claim in home.claims.values())
             if not destination.may_leave or home.suspect or (objection.follows_load and is_stopping):
                 advice = "; ".join(map(str, objection.advise(batch.requirements, _after_stop(home, replaced))))
-                return storage.explain(tx, destination, home.node, advice)
+                return _Wait(storage.explain(tx, destination, home.node, advice), StatusCode.WAITS_FOR_DATA)
         penalties = self._penalties(batch, tx, now, full)
         own = self._room_of(replaced, batch, tx)
         if own is not None and own not in penalties and labels_of(replaced[0].spec.placement) == batch.preferences:
             return own
         pool = self._pool(batch, penalties, tx, 1)
-        return next(self._places(batch, pool, penalties, tx, 1), None) or own or pool.explain()
+        return next(self._places(batch, pool, penalties, tx, 1), None) or own or _Wait(pool.explain(), lacks_node=True)
 
     def _room_of(self, replaced: Sequence[Task], batch: Batch, tx: Transaction) -> NodeInfo | None:
         """Return the node of the `replaced` tasks, if it can take a task of the batch in their place."""
@@ -421,7 +446,7 @@ class Scheduler:
         unexplained = batch.take_unexplained(limit)
         for task in self._tasks(batch, unexplained, tx):
             if task.status.err != reason:
-                tx.change(task, status=replace(task.status, timestamp=now, err=reason))
+                tx.change(task, status=replace(task.status, timestamp=now, err=reason, code=""))
         if batch.all_explained:
             self._queue.suspend(batch, later)
         return len(unexplained)
@@ -466,9 +491,12 @@ def _has_node(task: Task | None) -> bool:
     return task is not None and TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING
 
 
-def _store_wait(tx: Transaction, task: Task, reason: str, now: int, is_pending: bool = False) -> None:
+def _store_wait(tx: Transaction, task: Task, wait: _Wait, now: int, is_pending: bool = False) -> None:
     """Store why the task waits. `is_pending` is true if the wait is a normal step of a start."""
-    status = replace(task.status, message=reason, err="") if is_pending else replace(task.status, err=reason)
+    if is_pending:
+        status = replace(task.status, message=wait.reason, err="", code="")
+    else:
+        status = replace(task.status, err=wait.reason, code=wait.code)
     if status != task.status:
         tx.change(task, status=replace(status, timestamp=now))
 

@@ -3,15 +3,11 @@
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
-from core.model import Availability, Node, NodeState, Task, TaskState, Volume
+from core.model import Availability, Node, NodeState, StatusCode, Task, TaskState, Volume
 from core.settings.stops import StopReason
 from manager.rules.bindings import claimants
 from manager.rules.sidecars import main_task_of, tasks_beside
 from manager.rules.tasks import (
-    LOST_ENCRYPTION,
-    LOST_RESOURCES,
-    NODE_HANGS,
-    UNMET_CONSTRAINTS,
     ended_by_itself,
     is_live,
     satisfies,
@@ -55,11 +51,11 @@ GUARDS: Mapping[StopReason, tuple[Guard, ...]] = {
     StopReason.MAIN_STOPPED: (),
 }
 _REJECTIONS = {
-    StopReason.CONSTRAINT: UNMET_CONSTRAINTS,
-    StopReason.TEAM: UNMET_CONSTRAINTS,
-    StopReason.RESOURCES: LOST_RESOURCES,
-    StopReason.ENCRYPTION: LOST_ENCRYPTION,
-    StopReason.NODE_HANGS: NODE_HANGS,
+    StopReason.CONSTRAINT: "assigned node no longer meets constraints",
+    StopReason.TEAM: "assigned node no longer meets constraints",
+    StopReason.RESOURCES: "assigned node no longer has the reserved resources",
+    StopReason.ENCRYPTION: "assigned node can no longer encrypt networks",
+    StopReason.NODE_HANGS: "assigned node has a disk or an engine that hangs",
 }
 
 
@@ -100,7 +96,14 @@ def reject(tx: Transaction, task: Task, reason: StopReason, now: int) -> Wait | 
     wait = why_must_stay(tx, task, reason, now)
     if wait is None:
         message = _REJECTIONS[reason]
-        status = replace(task.status, timestamp=now, state=TaskState.REJECTED, message=message, err=message)
+        status = replace(
+            task.status,
+            timestamp=now,
+            state=TaskState.REJECTED,
+            message=message,
+            err=message,
+            code=StatusCode.REJECTED_BY_MANAGER,
+        )
         tx.change(task, status=status, stop_reason=str(reason))
     return wait
 

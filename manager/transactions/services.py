@@ -23,7 +23,7 @@ from core.settings.service import with_kept_replicas
 from core.settings.stops import StopReason
 from manager.networks.fixed_addresses import check_fixed_addresses
 from manager.networks.proxied_ports import check_proxied_ports
-from manager.orchestrator.start_conditions import wait_reason
+from manager.orchestrator.start_conditions import with_wait
 from manager.orchestrator.update_details import requested_rollback
 from manager.orchestrator.update_status import HALTED, is_unfinished, state_of
 from manager.routing.ports import own_ports, ports_of
@@ -86,7 +86,7 @@ def add_service(tx: Transaction, service_id: str, spec: ServiceSpec, now: int, b
     check_references(tx, spec)
     check_limit(tx, spec)
     check_features(tx, spec, None)
-    service = Service(service_id, spec=_with_labels_for_tasks(spec), wait_reason=wait_reason(tx, spec), changed_by=by)
+    service = with_wait(tx, Service(service_id, spec=_with_labels_for_tasks(spec), changed_by=by))
     tx.create(created_job(service, now) if spec.mode.is_job else service)
     check_routes(tx, [SpecChange(spec)], now, with_stack)
 

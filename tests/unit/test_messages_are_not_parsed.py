@@ -1,8 +1,8 @@
 """Clients and managers decide by codes and types, so that a message can be reworded without changing behaviour.
 
 The test finds string searches in values whose name marks them as a message, and searches for a literal of several words
-in any value. It misses other searches. In clients, it also finds comparisons of a message with a fixed text. Daemons
-may have those, because the store has some states only as a text.
+in any value. It misses other searches. It also finds comparisons of a stored or received message with a
+fixed text.
 """
 
 import ast
@@ -13,16 +13,14 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
-_STORED = "the store has this state only as a text, also in clusters and backups of earlier versions"
 _FOREIGN = "the text comes from another program"
 _LAYOUT = "it only changes how a text is shown"
 ALLOWED = {
     "manager/control/remote.py": _FOREIGN,
-    "manager/diagnosis/remedies.py": "the errors of tasks come from the engine, the runtime, and agents of any version",
+    "manager/diagnosis/remedies.py": "it only chooses advice, for errors of the engine, the runtime and any agent",
     "manager/notifications/texts.py": _LAYOUT,
-    "manager/orchestrator/start_conditions.py": _STORED,
-    "manager/orchestrator/update_details.py": "for records from before feature level 8",
-    "manager/storage/volumes/problems.py": _STORED,
+    "manager/state/store/older_texts.py": "for the state and the nodes of versions before 0.7.0",
+    "manager/storage/volumes/problems.py": _LAYOUT,
     "pyswarm/client/compose/document.py": _FOREIGN,
     "pyswarm/client/compose/hidden_values.py": "it searches for stored values, not for the wording",
     "pyswarm/client/deployment/release_waiting.py": _LAYOUT,
@@ -30,7 +28,7 @@ ALLOWED = {
     "pyswarm/client/formatting.py": _LAYOUT,
     "pyswarm/client/hosts/shell.py": _FOREIGN,
     "pyswarm/client/older_errors.py": "for daemons of version 0.3.0",
-    "pyswarm/client/older_fields.py": "for daemons of version 0.4.0",
+    "pyswarm/client/older_fields.py": "for daemons of earlier versions",
     "pyswarm/client/progress/older_daemons.py": "for daemons of version 0.3.0",
     "pyswarm/client/registry_auth.py": _FOREIGN,
     "pyswarm/daemon/access/issuers.py": _FOREIGN,
@@ -49,7 +47,7 @@ _OF_PATTERNS = {"search", "match", "fullmatch", "sub", "findall"}
 def is_message(node: ast.expr) -> bool:
     match node:
         case ast.Name(name) | ast.Attribute(attr=name) | ast.Subscript(slice=ast.Constant(str(name))):
-            return bool(_MESSAGE.search(name))
+            return bool(_MESSAGE.search(name)) and name != "stop_reason"  # that is a code
         case ast.Call(ast.Attribute(attr="get"), [ast.Constant(str(name)), *_]):
             return bool(_MESSAGE.search(name))
         case ast.Call(ast.Name("str"), [value]):
@@ -57,6 +55,11 @@ def is_message(node: ast.expr) -> bool:
         case ast.Call(ast.Attribute(value, "lower" | "strip" | "lstrip" | "decode")) | ast.BoolOp(values=[value, *_]):
             return is_message(value)
     return False
+
+
+def is_stored(node: ast.expr) -> bool:
+    """Return whether a daemon reads the message from an object. A variable may hold the daemon's own constant."""
+    return isinstance(node, ast.Attribute) and ast.unparse(node) != "stop.reason"  # that is a code
 
 
 def is_phrase(node: ast.expr) -> bool:
@@ -88,8 +91,9 @@ def searches(source: str, is_client: bool) -> Iterator[ast.expr]:
                 yield node
             case ast.Call(ast.Attribute(_, method), [part, *_]) if method in _METHODS and is_phrase(part):
                 yield node
-            case ast.Compare(value, [_], [other]) if is_client and is_message(value) and is_fixed_text(other):
-                yield node
+            case ast.Compare(value, [_], [other]) if is_message(value) and is_fixed_text(other):
+                if is_client or is_stored(value):
+                    yield node
 
 
 @pytest.mark.parametrize(

@@ -9,11 +9,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
-from core.model import LogOptions, Mount, PortConfig, Task
+from core.model import LogOptions, Mount, PortConfig, StatusCode, Task
 from worker.network import Attachment
 from worker.task_errors import TaskError
 
 OUT_OF_MEMORY = "it used more memory than its limit (OOM)"
+PROBABLY_OUT_OF_MEMORY = f"it was killed, probably because {OUT_OF_MEMORY}"
 TIMED_OUT = "Health check exceeded timeout"
 """The beginning of the output that a backend records for a check that it has stopped."""
 
@@ -24,7 +25,7 @@ class Removed(TaskError):
 
 class ContainerGone(Removed):
     def __init__(self) -> None:
-        super().__init__("the container was removed, but not by pyswarm")
+        super().__init__("the container was removed, but not by pyswarm", StatusCode.REMOVED)
 
 
 class NoImage(TaskError):

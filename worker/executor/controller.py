@@ -15,7 +15,7 @@ from core.docker.images import engine_name
 from core.faults import keep_running
 from core.linux.kernel_log import was_killed_within_limit
 from core.logs import logger
-from core.model import ContainerStatus, Hook, LogLine, LogOptions, Readiness, RunOptions, Task, TaskState
+from core.model import ContainerStatus, Hook, LogLine, LogOptions, Readiness, RunOptions, StatusCode, Task, TaskState
 from core.settings import kills
 from core.settings.defaults import grace_period
 from core.settings.one_offs import is_one_off
@@ -28,6 +28,7 @@ from worker.executor import NoVolumeGuard, ProjectMounts, VolumeGuard, open_requ
 from worker.executor.backend import Backend
 from worker.executor.containers import (
     OUT_OF_MEMORY,
+    PROBABLY_OUT_OF_MEMORY,
     Container,
     ContainerGone,
     MainContainer,
@@ -64,6 +65,7 @@ _SLOT_SECONDS = 30.0
 """How long a call counts for `Shared.slots`. A longer one may wait for a file server, and must not block others."""
 _FAILING_CHECK = "its health check fails"
 _HOST_RESTARTED = "its host lost power or was restarted"
+_CODES_OF_CAUSES = {_HOST_RESTARTED: StatusCode.HOST_RESTARTED, PROBABLY_OUT_OF_MEMORY: StatusCode.OUT_OF_MEMORY}
 
 log = logger("worker.executor")
 
@@ -358,7 +360,7 @@ class ContainerController:
             self._observed = dataclasses.replace(self._observed, readiness=check.latest)
         cause = f"it ended before it was ready on port {check.latest.port}"
         await self._check(container, cause)
-        raise TaskError(self._observed.reason or f"{cause}, with exit code 0")
+        raise TaskError(self._observed.reason or f"{cause}, with exit code 0", self._observed.code)
 
     async def _watch_ports(self, check: ReadinessCheck | None) -> None:
         """Report what a running task's ports show, for the next tasks of its service and for the next plan."""
@@ -489,9 +491,11 @@ class ContainerController:
                 if cause == OUT_OF_MEMORY:
                     is_of_host = await asyncio.to_thread(was_killed_within_limit, container.id)
                     raise HostMemoryError(code) if is_of_host else OutOfMemoryError(code, cause)
-                raise ExitError(code, cause or default_cause)
+                raise ExitError(code, cause or default_cause, _CODES_OF_CAUSES.get(cause, ""))
             if container.ended_with_host and self._task.job_iteration is None:
-                self._observed = dataclasses.replace(self._observed, reason=_HOST_RESTARTED)
+                self._observed = dataclasses.replace(
+                    self._observed, reason=_HOST_RESTARTED, code=StatusCode.HOST_RESTARTED
+                )
             elif self._was_interrupted and settings_of(self._task.spec).has_safe_defaults:
                 self._observed = dataclasses.replace(self._observed, reason=INTERRUPTED)
         elif container.unhealthy.done() and not self._is_member:

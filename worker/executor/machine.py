@@ -45,6 +45,8 @@ class Observed:
     """An explanation, if a restart or power loss of the host ended the container with exit code 0, or if a
     `pre_stop` hook has failed; else empty."""
     readiness: Readiness | None = None
+    code: str = ""
+    """The StatusCode for `reason`, if one applies."""
 
 
 _WAIT = Step(Call.WAIT, TaskState.COMPLETE, "finished")
@@ -86,6 +88,7 @@ def succeeded(status: TaskStatus, step: Step, observed: Observed, now: int) -> T
         readiness=observed.readiness or status.readiness,
         has_written=status.has_written,
         fetched_at=status.fetched_at,
+        code=observed.code if is_final(step.reaches) else "",
     )
 
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 from core.clock import SECOND, Clock
 from core.faults import keep_running
 from core.logs import logger
-from core.model import Readiness, Shortage, Task, TaskState, TaskStatus, TeamSpec
+from core.model import Readiness, Shortage, StatusCode, Task, TaskState, TaskStatus, TeamSpec
 from core.settings.defaults import grace_period
 from core.settings.one_offs import is_one_off
 from core.settings.service import settings_of
@@ -241,11 +241,13 @@ class TaskManager:
         if isinstance(error, OutOfMemoryError) and not limits_of(TeamSpec(), self.task.spec).memory_bytes:
             error = HostMemoryError(error.code)
             reason = str(error)
+        code = error.status_code if isinstance(error, TaskError) else ""
         if self.evicted_memory:
+            code = StatusCode.OUT_OF_MEMORY
             used = format_size(self.evicted_memory)
             reason = f"its node ran out of memory (OOM), and ended this task, which used {used}"
         status = machine.failed(self.status, reason, self.controller.observed, self._clock.now())
-        status = replace(status, shortage=self._shortage(), start_failed=isinstance(error, StartError))
+        status = replace(status, shortage=self._shortage(), start_failed=isinstance(error, StartError), code=code)
         if self.evicted_memory or isinstance(error, HostMemoryError):
             # The kill has freed the memory, so no measurement shows the shortage.
             status = replace(status, shortage=Shortage.MEMORY, is_host_oom=True, evicted_memory=self.evicted_memory)

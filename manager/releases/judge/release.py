@@ -170,7 +170,8 @@ class Judge:
             active_until = last_backup_progress(self._view, release, self._now)
             return Standing(Progress.WAITING, [f"the backup of {name}" for name in volumes], active_until=active_until)
         if spec is not None:
-            return Standing(Progress.WAITING, self._awaited_by(member, spec))
+            unplaceable = [name for name in self._unplaceable() if name != member.name] if member.is_one_shot else []
+            return Standing(Progress.WAITING, self._awaited_by(member, spec, unplaceable), unplaceable=unplaceable)
         if not member.is_removed_last:
             return Standing(Progress.WAITING)
         if not is_past_watch(release):
@@ -201,7 +202,7 @@ class Judge:
                 names.append(member.name)
         return names
 
-    def _awaited_by(self, member: ReleasedService, spec: ServiceSpec) -> list[str]:
+    def _awaited_by(self, member: ReleasedService, spec: ServiceSpec, unplaceable: list[str]) -> list[str]:
         """Return the names of the services for which a service must wait before it gets `spec`."""
         in_the_way = [item.name for item in self._release.services if item.conflict]
         awaits = [] if self._waits_by_itself(spec) else member.awaits
@@ -210,7 +211,7 @@ class Judge:
         names += [name for name in (*member.awaits, *member.after) if self._standings[name].waits_for]
         names += [name for name in (*member.awaits, *member.after) if self._has_room_of(member, name)]
         names += self._port_holders(spec)
-        names += [_node_for(name) for name in self._unplaceable() if member.is_one_shot and name != member.name]
+        names += [f"a node for {name}" for name in unplaceable]
         names += [f"the move of {name}" for name in self._moves_in_outage(self._services.get(member.name))]
         return list(dict.fromkeys(names))
 
@@ -281,10 +282,6 @@ class Judge:
         return Standing(Progress.DONE)
 
 
-def _node_for(name: str) -> str:
-    return f"a node for {name}"
-
-
 def stalled(
     release: Release, code: Cause, limit: int, standings: Mapping[str, Standing], is_teams: bool
 ) -> ReleaseCause:
@@ -295,7 +292,7 @@ def stalled(
     if is_teams:
         skipped += OF_HOSTS
     for member in release.services:
-        if member.plan and any(_node_for(member.name) in standing.waits_for for standing in standings.values()):
+        if member.plan and any(member.name in standing.unplaceable for standing in standings.values()):
             return ReleaseCause(code, f"{message}, and has run no migration: {member.plan.unplaceable}", member.name)
     for name, standing in standings.items():  # dependencies come first
         is_busy = standing.progress in (Progress.UPDATING, Progress.REVERTING) and not standing.waits_for

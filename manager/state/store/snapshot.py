@@ -9,6 +9,7 @@ from core.levels import FIRST, LEVEL
 from core.model import StoreObject, TaskSpec
 from manager.state.store.entry import read_task
 from manager.state.store.kinds import KINDS
+from manager.state.store.older_texts import with_codes
 from manager.state.store.tables import Tables
 from manager.state.store.transaction import Transaction
 from proto import store_pb2
@@ -78,7 +79,7 @@ def thaw(chunks: Iterator[bytes]) -> tuple[Tables, list[bytes]]:
             item: StoreObject = (
                 read_task(record.task, specs) if field == "task" else decode(KINDS[field], getattr(record, field))
             )
-            tables.put(item)
+            tables.put(with_codes(item))
     return tables, history
 
 

@@ -13,6 +13,7 @@ from manager.state.store.events import Commit, Event, EventKind
 from manager.state.store.fast_replace import changed
 from manager.state.store.kinds import KINDS
 from manager.state.store.level import level_of
+from manager.state.store.older_texts import with_codes
 from manager.state.store.snapshot import Frozen, thaw
 from manager.state.store.tables import Tables
 from manager.state.store.times import Step, moved
@@ -116,7 +117,7 @@ class Store(View):
             # This version would lose the new fields of later entries.
             raise FailedPrecondition("a newer version of pyswarm wrote this log: install that version again")
         before = self._tables.get(type(item), item.id)
-        item = with_omitted_data(item, before)
+        item = with_codes(with_omitted_data(item, before))
         created_at = before.meta.created_at if before is not None else now
         if before is not None and (_is_report(item, before) or self._is_group_progress(item, before)):
             meta = before.meta

@@ -24,7 +24,7 @@ from manager.rules.nodes import has_feature, hostname_of, is_usable
 from manager.rules.tasks import in_order, is_live, was_rejected_by_manager
 from manager.state.store import View
 
-OTHER_COPY = "has another volume of this name"
+_OTHER_COPY = "has another volume of this name"
 
 
 class Found(NamedTuple):
@@ -98,7 +98,9 @@ def adopted(view: View, volume_id: str, service: Service, slot: int, name: str, 
         has_data=True,
         service_name=service.spec.name,
         slot=slot,
-        left=DataLeft(other.id, hostname_of(other), now, OTHER_COPY) if other is not None else None,
+        left=DataLeft(other.id, hostname_of(other), now, _OTHER_COPY, is_other_copy=True)
+        if other is not None
+        else None,
     )
 
 
@@ -137,14 +139,14 @@ def with_other_data(volume: Volume, home: Node | None, now: int, *, has_data: bo
     )
 
 
-def left_behind(volume: Volume, reason: str, now: int) -> DataLeft:
+def left_behind(volume: Volume, reason: str, now: int, was_missing: bool = False) -> DataLeft:
     """Return where the data stays if the volume gets another home.
 
     If earlier data was left behind already, that record is kept, because the user has not dealt with it yet.
     """
-    if volume.left is not None and volume.left.reason != OTHER_COPY:
+    if volume.left is not None and not volume.left.is_other_copy:
         return volume.left
-    return DataLeft(volume.node_id, volume.hostname, now, reason)
+    return DataLeft(volume.node_id, volume.hostname, now, reason, was_missing=was_missing)
 
 
 def is_checked(volume: Volume, check: BackupCheck) -> bool:

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from core.ids import IdSource
-from core.model import Node, Service, Task, TransferStep, Volume, VolumeClaim
+from core.model import Node, Service, StatusCode, Task, TransferStep, Volume, VolumeClaim
 from core.settings.volumes import GROUP
 from manager.allocator.hostnames import name_of
 from manager.rules.bindings import Binding, bindings_of, claimants, must_be_replaced
@@ -33,12 +33,12 @@ class VolumePlacement:
         for binding in _bindings(tx, task):
             reason = store_found(tx, service, task.slot, binding, self._ids, now)
             if reason:
-                return Destination(reason=WAITS + reason)
+                return waiting_for_data(reason)
         bindings = _bindings(tx, task)
         for volume in (binding.volume for binding in bindings if binding.volume is not None):
             if reason := _why_locked(tx, volume):
                 target = volume.transfer.to_node if volume.transfer and volume.transfer.is_active else ""
-                return Destination(reason=WAITS + reason, next_node_id=target)
+                return waiting_for_data(reason)._replace(next_node_id=target)
         settled = [(item.volume, item.policy) for item in bindings if item.volume and _is_settled(tx, item.volume)]
         pinned = [volume for volume, policy in settled if policy.waits]
         # The policy `prefer` must not abandon data that a user has just brought to another node than the task's others.
@@ -93,8 +93,12 @@ class VolumePlacement:
             return volume
         if not is_lost and any(is_live(task) and not must_be_replaced(view, task) for task in claimants(view, volume)):
             return None
-        reason = advice.obstacle_of(view, volume) or "could not take the task"
-        left = homes.left_behind(volume, reason, now) if _is_settled(view, volume) else volume.left
+        left = volume.left
+        if _is_settled(view, volume):
+            obstacle = advice.obstacle_of(view, volume)
+            left = homes.left_behind(
+                volume, obstacle or "could not take the task", now, was_missing=obstacle == advice.LOST
+            )
         return replace(homes.with_other_data(volume, node, now, has_data=False), left=left)
 
 
@@ -164,15 +168,19 @@ def _why_locked(view: View, volume: Volume) -> str:
     return ""
 
 
+def waiting_for_data(reason: str) -> Destination:
+    return Destination(reason=WAITS + reason, code=StatusCode.WAITS_FOR_DATA)
+
+
 def _to_home(view: View, volumes: list[Volume]) -> Destination:
     first = volumes[0]
     for volume in volumes:
         if obstacle := advice.obstacle_of(view, volume):
-            return Destination(reason=WAITS + advice.on_obstacle(view, volume, obstacle))
+            return waiting_for_data(advice.on_obstacle(view, volume, obstacle))
     for volume in volumes:
         if volume.node_id != first.node_id:
-            return Destination(
-                reason=f"{WAITS}volume {first.spec.name} is on {first.hostname}, but volume {volume.spec.name} is on "
+            return waiting_for_data(
+                f"volume {first.spec.name} is on {first.hostname}, but volume {volume.spec.name} is on "
                 f"{volume.hostname}. Run `pyswarm volume move {volume.spec.name} --to {first.hostname}`"
             )
     return Destination(first.node_id)

@@ -15,6 +15,7 @@ from core.model import (
     Objection,
     Service,
     ServiceSpec,
+    StatusCode,
     Task,
     TaskState,
     TransferStep,
@@ -44,7 +45,7 @@ from manager.state.store.level import level_of
 from manager.storage.volumes import advice, homes, partners, recovery, transfers
 from manager.storage.volumes.placement import WAITS
 from manager.storage.volumes.runs import Plan, is_overdue, why_no_target
-from manager.storage.volumes.transfers import CANCELLED, FAILURE_SHOWN
+from manager.storage.volumes.transfers import FAILURE_SHOWN
 
 _OTHER_CLUSTER_SHOWN = 48 * 3600 * SECOND
 LONG_PAUSE = 5 * SECOND
@@ -91,7 +92,7 @@ def _of_data(view: View, volume: Volume, now: int) -> Iterator[str]:
             yield f"volume {name} cannot leave the drained node {volume.hostname}, and tries again: {transfer.error}"
         elif volume.awaits_restore:
             yield f"the restore of volume {name} has failed, and is tried again: {transfer.error}"
-        elif transfer.error != CANCELLED and not transfer.attempt and now < transfer.step_at + FAILURE_SHOWN:
+        elif not transfer.is_cancelled and not transfer.attempt and now < transfer.step_at + FAILURE_SHOWN:
             yield (
                 f"the {'move' if transfer.is_move else 'restore'} of volume {name} has failed: {transfer.error}. "
                 f"To end this warning, run `pyswarm volume move {name} --cancel`"
@@ -159,13 +160,13 @@ def _on_left(view: View, volume: Volume) -> str:
     name, left = volume.spec.name, volume.left
     assert left is not None
     keep = f"To keep the present data, run `pyswarm volume adopt {name} --node {volume.hostname}`"
-    if left.reason == homes.OTHER_COPY:
+    if left.is_other_copy:
         return (
             f"volume {name} is on {volume.hostname}, but {left.hostname} {left.reason}. To use that one, run "
             f"`pyswarm volume adopt {name} --node {left.hostname}`. {keep}"
         )
     start = f"volume {name} started on {volume.hostname} without its data of {advice.time_of(left.at)}"
-    if left.reason == advice.LOST:
+    if left.was_missing:
         return f"{start}, because it was missing on {left.hostname}. Restore a backup if you have one. {keep}"
     command = f"pyswarm volume adopt {name} --node {left.hostname}"
     if left.node_id == volume.node_id:
@@ -219,7 +220,7 @@ def _of_task(view: View, task: Task, now: int) -> Iterator[Problem]:
         return
     label, node = f"{task.service_name}.{task.place}", view.node(task.node_id)
     is_assigned = task.status.state >= TaskState.ASSIGNED
-    if not is_assigned and task.status.err.startswith(WAITS):
+    if not is_assigned and task.status.code == StatusCode.WAITS_FOR_DATA:
         yield Problem(task.status.err.removeprefix(WAITS), label)
     claimed = {claim.name for claim in task.volumes}
     for mounted in mounted_by(service, task.slot or 1, task.spec):

@@ -32,7 +32,7 @@ from manager.state.store import Transaction, View, lookup
 from manager.stops.gate import why_users_must_stay
 from manager.stops.guards import Wait
 from manager.storage.volumes import advice, partners
-from manager.storage.volumes.homes import OTHER_COPY, is_missing
+from manager.storage.volumes.homes import is_missing
 from manager.storage.volumes.transfers import RECHECK, choose_node, is_busy, missing_feature, other_users, status_of
 
 FIRST_RETRY = 30 * SECOND
@@ -261,7 +261,7 @@ def _standby_node(view: View, volume: Volume, others: Sequence[Volume], plan: St
         raise FailedPrecondition(f"{volume.hostname} cannot send it: {lacks}")
     volumes = [volume, *others]
     for each in volumes:
-        if each.left is not None and each.left.reason != OTHER_COPY and advice.standby_copies(view, each.spec.name):
+        if each.left is not None and not each.left.is_other_copy and advice.standby_copies(view, each.spec.name):
             raise FailedPrecondition(
                 f"volume {each.spec.name} has started without its data, so the copy of that data is not replaced"
             )

@@ -110,7 +110,7 @@ def placeholder_expiry(view: View, volume: Volume) -> int | None:
     is_placeholder = volume.has_data and not volume.node_id and volume.generation == 1
     if not is_placeholder or volume.removals or is_busy(volume) or users_of(view, name):
         return None
-    return 0 if transfer is None or transfer.error == CANCELLED else transfer.step_at + FAILURE_SHOWN
+    return 0 if transfer is None or transfer.is_cancelled else transfer.step_at + FAILURE_SHOWN
 
 
 def stops_tasks(volume: Volume) -> bool:
@@ -331,7 +331,8 @@ def _with_result(restore: VolumeTransfer, result: VolumeJobStatus) -> VolumeTran
 def fail(tx: Transaction, transfer: VolumeTransfer, error: str, now: int) -> None:
     for volume in members_of(tx, transfer):
         own = volume.transfer or transfer
-        tx.update(replace(volume, transfer=replace(own, step=TransferStep.FAILED, step_at=now, error=error)))
+        failed = replace(own, step=TransferStep.FAILED, step_at=now, error=error, is_cancelled=error == CANCELLED)
+        tx.update(replace(volume, transfer=failed))
 
 
 def protect_writes_of(tx: Transaction, service: Service, task: Task, now: int) -> list[str]:

@@ -1,6 +1,6 @@
 """Keeps a slot on the node that has the data of its unnamed volumes."""
 
-from core.model import Availability, Node, NodeState, Task
+from core.model import Availability, Node, NodeState, StatusCode, Task
 from core.versions import FORMER_AVAILABILITY
 from manager.rules.nodes import hostname_of
 from manager.rules.unnamed import data_for
@@ -17,12 +17,16 @@ def destination(view: View, task: Task) -> Destination:
     node, target = data.node, data.volume.target
     if node.spec.availability is Availability.DRAIN:
         is_temporary = FORMER_AVAILABILITY in node.spec.labels
-        return Destination(reason=wait_for(node, target, "is being upgraded")) if is_temporary else Destination()
+        return _waiting(node, target, "is being upgraded") if is_temporary else Destination()
     if node.spec.availability is Availability.PAUSE:
-        return Destination(reason=wait_for(node, target, "is paused. Activate it, or drain it to give up the data"))
+        return _waiting(node, target, "is paused. Activate it, or drain it to give up the data")
     if node.status.state is not NodeState.READY:
-        return Destination(reason=wait_for(node, target, "may return"))
+        return _waiting(node, target, "may return")
     return Destination(node.id, may_leave=True, unnamed_target=target)
+
+
+def _waiting(node: Node, target: str, state: str) -> Destination:
+    return Destination(reason=wait_for(node, target, state), code=StatusCode.WAITS_FOR_DATA)
 
 
 def wait_for(node: Node, target: str, state: str) -> str:

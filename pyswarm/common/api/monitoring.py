@@ -18,6 +18,7 @@ class Finding(TypedDict):
     Services: NotRequired[list[str]]
     Remedy: NotRequired[str]
     Command: NotRequired[str]
+    ReplacesData: NotRequired[bool]
     TaskID: NotRequired[str]
     Route: NotRequired[str]
     URL: NotRequired[str]

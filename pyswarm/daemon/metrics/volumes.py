@@ -10,7 +10,7 @@ from core.model import HostPath, NodeState, Volume
 from core.settings.volumes import Policy, settings_of
 from manager.rules.bindings import policy_of
 from manager.state.store import View
-from manager.storage.volumes.homes import OTHER_COPY, is_missing, report_of
+from manager.storage.volumes.homes import is_missing, report_of
 from manager.storage.volumes.runs import interval_at, is_overdue
 
 _OF_RUNS = {
@@ -71,7 +71,7 @@ def _values(view: View, volume: Volume, now: int) -> Iterator[tuple[str, float]]
     yield "missing", is_missing(view, volume)
     if (local := report_of(view, volume)) is not None:
         yield "size_bytes", local.size
-    yield "started_without_data", volume.left is not None and volume.left.reason != OTHER_COPY
+    yield "started_without_data", volume.left is not None and not volume.left.is_other_copy
     yield "transfer_active", volume.transfer is not None and volume.transfer.is_active
     settings, backup, check = settings_of(volume.labels), volume.backup, volume.backup_check
     if settings.backup is not None:

@@ -44,6 +44,7 @@ def show_finding(finding: Finding) -> api.Finding:
             Services=list(finding.services),
             Remedy=finding.advice,
             Command=finding.command,
+            ReplacesData=finding.replaces_data,
             TaskID=finding.task.id if finding.task is not None else "",
             Route=finding.route.key if finding.route is not None else "",
             URL=finding.url,

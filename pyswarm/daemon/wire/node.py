@@ -5,7 +5,7 @@ from base64 import b64encode
 from core.errors import InvalidArgument
 from core.model import ManagerStatus, Node, NodeDescription, NodeSpec
 from core.model.tunnels import USERSPACE, WIREGUARD
-from core.settings.port_handover import STILL_BOUND, TAKEN_OVER
+from core.settings.port_handover import Takeover
 from manager.rules.impairments import impairment_text
 from manager.rules.pressure import shortages_of
 from pyswarm.common import api
@@ -71,10 +71,10 @@ def _show_takeovers(node: Node) -> list[api.PortTakeover]:
         {
             "PublishedPort": item.published_port,
             "Protocol": api_name(item.protocol),
-            "IsFree": item.message == TAKEN_OVER,
+            "IsFree": item.takeover == Takeover.DONE,
         }
         for item in node.port_errors
-        if item.message in (TAKEN_OVER, STILL_BOUND)
+        if item.takeover
     ]
 
 

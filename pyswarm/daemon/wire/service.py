@@ -23,7 +23,6 @@ from core.settings.service import settings_of
 from core.timing import RESTART_DELAY, STOP_GRACE_PERIOD
 from manager.control import TaskCounts
 from manager.orchestrator.restart import policy_of
-from manager.orchestrator.start_conditions import is_blocked
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_none, omit_zero
 from pyswarm.daemon.wire.autoscale import show_autoscale
@@ -112,7 +111,7 @@ def show_service(service: Service, *, defaults: bool = False) -> api.Service:
         **omit_none(Rebalance=show_rebalance(service.rebalance) if service.rebalance else None),
         **omit_zero(
             Error=service.error,
-            Blocked=service.wait_reason if is_blocked(service.wait_reason) and not service.is_stopped else "",
+            Blocked=service.wait_reason if service.is_blocked and not service.is_stopped else "",
             Stopped=service.is_stopped,
         ),
     }

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from core.errors import InvalidArgument
 from core.model import Backend, Binding, IngressNetwork, IngressState, PortError, Protocol, PublishedPort
-from core.settings.port_handover import STILL_BOUND, TAKEN_OVER
+from core.settings.port_handover import STILL_BOUND, TAKEN_OVER, Takeover
 from ingress.kernel.ages import Ages, seconds_to_next_start
 from ingress.plan import (
     EMPTY,
@@ -277,4 +277,8 @@ def test_ports_that_are_taken_over_get_one_report_for_each_service() -> None:
     ports = [PublishedPort(name, Protocol.TCP, port) for name, port in (("web", 80), ("web", 443), ("api", 81))]
     other = PortError(22, "in use")
     errors = with_takeovers([PortError(80, "in use"), other], ports)
-    assert errors == (PortError(443, STILL_BOUND), PortError(81, TAKEN_OVER), other)
+    assert errors == (
+        PortError(443, STILL_BOUND, takeover=Takeover.STILL_BOUND),
+        PortError(81, TAKEN_OVER, takeover=Takeover.DONE),
+        other,
+    )

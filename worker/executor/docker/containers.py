@@ -10,11 +10,12 @@ from pathlib import Path
 from core.errors import FailedPrecondition
 from core.linux.kernel_log import oom_kills
 from core.logs import logger
-from core.model import LogOptions, RunOptions, Task
+from core.model import LogOptions, RunOptions, StatusCode, Task
 from core.settings.service import settings_of
 from worker.engine.calls import EngineError, Object, ignoring, without_mount_options
 from worker.executor.containers import (
     OUT_OF_MEMORY,
+    PROBABLY_OUT_OF_MEMORY,
     Container,
     ContainerGone,
     LogEntry,
@@ -194,7 +195,7 @@ class DockerContainers(ContainerTable):
             return OUT_OF_MEMORY
         # The kernel's log omits frequent kills, and a daemon in a container may not read it.
         if state["ExitCode"] == _KILLED and not container.was_signalled and details["HostConfig"].get("Memory"):
-            return f"it was killed, probably because {OUT_OF_MEMORY}"
+            return PROBABLY_OUT_OF_MEMORY
         return without_mount_options(state["Error"])
 
     async def why_unhealthy(self, container: Container) -> str:
@@ -272,4 +273,5 @@ class DockerContainers(ContainerTable):
 def _raise_if_network_is_gone(error: EngineError, attachments: Sequence[Attachment]) -> None:
     for attachment in attachments:
         if f"network {attachment.network} not found" in str(error):
-            raise Removed(f"the engine's network {attachment.network} was removed, but not by pyswarm") from error
+            message = f"the engine's network {attachment.network} was removed, but not by pyswarm"
+            raise Removed(message, StatusCode.REMOVED) from error

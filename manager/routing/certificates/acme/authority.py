@@ -30,6 +30,7 @@ _NONCE_ATTEMPTS = 3
 """The library repeats each attempt once."""
 _LONGEST_POLL = 30.0
 """Seconds: the limit of Retry-After, except for rate limits and outages. ZeroSSL sends a day during a validation."""
+_ACCOUNT = "the account"
 _LONGEST_DETAIL = 600
 _CHECK_PORT = "Check that port 80 is open to the Internet at all A and AAAA addresses of the name"
 _ADVICE = {
@@ -108,7 +109,7 @@ class Authority:
 
     def register(self, email: str, eab_key_id: str, eab_key: str) -> tuple[str, str]:
         """Create the key's account, or set its address. Return the URLs of the account and of the terms."""
-        with self._translating("the account"):
+        with self._translating(_ACCOUNT):
             directory = self._client.directory
             binding = None
             if eab_key_id:
@@ -273,7 +274,7 @@ def _refusal_message(subject: str, error: messages.Error, code: str) -> str:
     if error.code:
         message += f" ({code})"
     advice = _ADVICE.get(code)
-    if subject == "the account" and code == "unauthorized":
+    if subject == _ACCOUNT and code == "unauthorized":
         advice = _ADVICE["externalAccountRequired"]
     if advice:
         message += f". {advice}"

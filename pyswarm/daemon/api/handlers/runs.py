@@ -10,7 +10,7 @@ from aiohttp import web
 
 from core.docker.log_frames import SYSTEM, framed
 from core.errors import FailedPrecondition, InvalidArgument, NotFound, PyswarmError, Unavailable
-from core.model import Service, Task, TaskState
+from core.model import Service, StatusCode, Task, TaskState
 from core.settings.one_offs import INPUT_WINDOW, LEASE_SECONDS
 from core.transport.hijack import Connection
 from core.transport.streams import Stream
@@ -34,7 +34,6 @@ from pyswarm.daemon.http.request import (
 )
 from pyswarm.daemon.remote.forwarding import is_size
 from pyswarm.daemon.wire.service import read_service_spec
-from worker.task_errors import ExitError
 
 _POLL_SECONDS = 0.05
 _UPGRADE = (("Connection", "Upgrade"), ("Upgrade", "tcp"))
@@ -110,7 +109,7 @@ class _Session:
             async with self._node.streams().open(task.node_id, StreamRequest(engine_call=call)) as stream:
                 task = await self._attend(stream)
         code = task.status.container.exit_code if task.status.container is not None else 0
-        has_exited = task.status.state is TaskState.COMPLETE or task.status.err == str(ExitError(code))
+        has_exited = task.status.state is TaskState.COMPLETE or task.status.code == StatusCode.EXITED
         if has_exited and self._loss:  # a dump or an import may be incomplete, so this is never a success
             error = f"the command has ended with exit code {code}, but its input or output is incomplete: {self._loss}"
             return {"Error": error, **({"ExitCode": code} if code else {})}

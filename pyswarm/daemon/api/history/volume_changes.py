@@ -4,9 +4,7 @@ from collections.abc import Iterator, Mapping
 
 from core.model import DataLeft, HostPath, TransferStep, Volume, VolumeTransfer
 from core.model.volumes import LATEST, STANDBY
-from manager.storage.volumes.advice import LOST
-from manager.storage.volumes.homes import OTHER_COPY
-from manager.storage.volumes.transfers import CANCELLED, stops_tasks
+from manager.storage.volumes.transfers import stops_tasks
 from pyswarm.daemon.api.history.service_changes import Step
 
 _VOLUME = "volume"
@@ -41,9 +39,9 @@ def folder_steps(old: HostPath | None, new: HostPath) -> Iterator[Step]:
 def left_step(volume: Volume, left: DataLeft) -> Step:
     """Return the step in which the volume got its home without the data that `left` describes."""
     name = volume.spec.name
-    if left.reason == OTHER_COPY:
+    if left.is_other_copy:
         return Step(_VOLUME, f"{name} was adopted on {volume.hostname}, but {left.hostname} {left.reason}")
-    where = f"is missing on {left.hostname}" if left.reason == LOST else f"is on {left.hostname}, which {left.reason}"
+    where = f"is missing on {left.hostname}" if left.was_missing else f"is on {left.hostname}, which {left.reason}"
     return Step(_VOLUME, f"a task starts without the data of {name}: the data {where}")
 
 
@@ -93,7 +91,7 @@ def _on_transfer(old: Volume, name: str, transfer: VolumeTransfer, hosts: Mappin
         route = f"on {host} from {sources.get(snapshot, f'snapshot {snapshot[:_SHORT_ID]}')}"
     if transfer.step is TransferStep.DONE:
         return f"{name} was {'moved' if transfer.is_move else 'restored'} {route}"
-    result = "was cancelled" if transfer.error == CANCELLED else f"failed: {transfer.error}"
+    result = "was cancelled" if transfer.is_cancelled else f"failed: {transfer.error}"
     return f"the {_kind(transfer)} of {name} {route} {'begins' if transfer.is_active else result}"
 
 

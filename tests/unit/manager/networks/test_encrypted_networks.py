@@ -31,7 +31,6 @@ from manager.diagnosis.nodes import on_nodes
 from manager.networks.conversion import advance
 from manager.networks.encryption_problems import with_encryption_problems
 from manager.rules.ingress_network import create_ingress_network
-from manager.rules.tasks import LOST_ENCRYPTION
 from manager.scheduler.fits import node_fits
 from manager.transactions import networks
 from manager.transactions.cluster import Rotations, update_cluster
@@ -125,7 +124,9 @@ def test_tasks_leave_a_node_that_can_no_longer_encrypt(cluster: SmallCluster) ->
     put_node(cluster, "able", False)
     cluster.run_agents()
     assert (nodes_of(cluster, safe), nodes_of(cluster, other)) == ({"plain"}, {"able", "plain"})
-    assert {task.status.err for task in cluster.tasks(safe.id) if task.node_id == "able"} == {LOST_ENCRYPTION}
+    assert {task.status.err for task in cluster.tasks(safe.id) if task.node_id == "able"} == {
+        "assigned node can no longer encrypt networks"
+    }
 
 
 def test_missing_wireguard_is_a_problem_only_in_a_cluster_with_encrypted_networks(cluster: SmallCluster) -> None:

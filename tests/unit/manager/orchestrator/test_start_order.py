@@ -17,7 +17,7 @@ from core.model import (
     ServiceSpec,
     TaskState,
 )
-from manager.orchestrator.start_conditions import wait_reason
+from manager.orchestrator.start_conditions import with_wait
 from manager.state.store import Transaction
 from tests.support.memory.small_cluster import SmallCluster, spec
 
@@ -75,7 +75,7 @@ def test_task_on_a_node_that_is_down_fulfils_no_condition(cluster: SmallCluster)
 
     def lose_node(tx: Transaction) -> str:
         tx.update(replace(tx.node(task.node_id), status=NodeStatus(NodeState.DOWN)))
-        return wait_reason(tx, dependent(("db", HEALTHY)))
+        return with_wait(tx, Service(spec=dependent(("db", HEALTHY)))).wait_reason
 
     assert cluster.write(lose_node) == "waits for service db to be healthy"
 

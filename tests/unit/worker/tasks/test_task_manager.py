@@ -7,12 +7,12 @@ from unittest.mock import AsyncMock
 import pytest
 
 from core.clock import SECOND
-from core.model import NetworkAddress, ResourceRequirements, Resources, Shortage, TaskState, TaskStatus
+from core.model import NetworkAddress, ResourceRequirements, Resources, Shortage, StatusCode, TaskState, TaskStatus
 from core.timing import STOP_GRACE_PERIOD
 from tests.support.data.tasks import make_task
 from tests.support.fakes.clock import ManualClock
 from tests.support.fakes.fake_executor import FakeExecutor, Script
-from worker.executor.containers import StartError
+from worker.executor.containers import ContainerGone, StartError
 from worker.task_errors import ExitError, HostMemoryError, OutOfMemoryError, TaskError
 from worker.tasks.task_manager import RELEASE_LIMIT, RETRY_DELAY, TaskManager
 
@@ -71,6 +71,21 @@ async def test_failure_says_whether_the_host_lacked_memory_and_whether_the_start
     assert (status.shortage, status.start_failed) == expected
     assert status.is_host_oom == bool(expected[0])
     assert status.err == ("task: non-zero exit (137): its node ran out of memory (OOM)" if expected[0] else str(error))
+
+
+@pytest.mark.parametrize(
+    ("error", "code"),
+    [
+        (ExitError(127), StatusCode.EXITED),
+        (ExitError(1, "it ended before it was ready"), ""),
+        (OutOfMemoryError(137), StatusCode.OUT_OF_MEMORY),
+        (ContainerGone(), StatusCode.REMOVED),
+    ],
+)
+async def test_failure_has_the_code_of_its_error(error: Exception, code: str):
+    watched = Watched(make_task())
+    watched.manager.controller.start = AsyncMock(side_effect=error)
+    assert (await watched.until(S.FAILED)).code == code
 
 
 async def test_evicted_task_fails_with_its_memory_as_the_reason():

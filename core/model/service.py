@@ -69,7 +69,10 @@ class Service:
     halted: bool = False
     """Whether this one-shot service gets no further task until its next update, because its release has failed."""
     is_passive: bool = False
-    """Whether routes and published ports that another service of the stack has too lead to that service."""
+    """Whether another service of the stack gets the clients of the routes and published ports that both have.
+
+    This is so for one of the two services of a rename.
+    """
     is_stopped: bool = False
     """Whether the service and its sidecars get no tasks until a user starts or deploys it. Never set on a sidecar."""
     has_run: bool = False

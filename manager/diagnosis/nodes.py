@@ -2,7 +2,6 @@
 
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
 
 from core.clock import SECOND
 from core.model import Network, Node, NodeDescription, NodeState, Role, Service, Task
@@ -154,48 +153,63 @@ def _cloned(node: Node) -> Finding:
 
 def _not_ready(view: View, node: Node, successor: Node | None, now: int) -> Finding:
     """Return the finding. `successor` is the ready node as which the same machine has joined again, if any."""
-    volumes = (volume for volume in homed_on(view, node.id) if users_of(view, volume.spec.name))
-    has_volumes = any(policy_of(view, volume.labels).waits for volume in volumes)
-    has_folders = any(paths.users_of(view, name) for name in folders_on(view, node.id))
-    data = " and ".join(["volumes"] * has_volumes + ["folders"] * has_folders)
-    effect = "its tasks run on other nodes if there is room" + (
-        f", except those that stay with its {data}" * bool(data)
-    )
     cause = f" ({node.status.message})" if node.status.message else ""
     if node.status.state is not NodeState.DOWN:
         return Finding(Code.NODE, Severity.WARNING, f"node has no session with the leader yet{cause}")
+    data = _binding_data(view, node)
+    effect = "its tasks run on other nodes if there is room"
+    if data:
+        effect += f", except those that stay with its {data}"
+    message = f"node is down{cause}: {effect}"
     is_expired = node.role is Role.WORKER and 0 < node.certificate_expires_at <= now  # a manager renews its own
-    if is_expired and successor is None:
-        return Finding(
-            Code.NODE,
-            Severity.ERROR,
-            f"node is down, and its certificate has expired by the leader's clock: {effect}",
-            f"if it is gone for good, run `pyswarm node rm {node.id}`. Otherwise let it join again, which keeps its "
-            "id, labels and volumes. To print the command for it",
-            command="pyswarm join-token worker",
-        )
-    if reports_engine_error(node) and (hang := hang_of(node)):
-        return Finding(Code.NODE, Severity.ERROR, f"node is down{cause}: {effect}", hang.message)
-    if node.status.relay_responds and is_silent(node) and not reports_engine_error(node):
-        effect = "its containers seem to run, and new tasks that need them wait for its daemon"
-        return Finding(
-            Code.NODE, Severity.ERROR, f"node is down{cause}: {effect}", "see `systemctl status pyswarm` there"
-        )
+    if is_expired and successor is None:  # starting it would not help
+        return _with_expired_certificate(node, effect)
+    if reports_engine_error(node) and (hang := hang_of(node)):  # its daemon is connected, and knows the cause
+        return Finding(Code.NODE, Severity.ERROR, message, hang.message)
+    if node.status.relay_responds and is_silent(node) and not reports_engine_error(node):  # only its daemon is down
+        message = f"node is down{cause}: its containers seem to run, and new tasks that need them wait for its daemon"
+        return Finding(Code.NODE, Severity.ERROR, message, "see `systemctl status pyswarm` there")
     if successor is not None and (labels := node.spec.labels.keys() - successor.spec.labels.keys()):
-        flags = (f"--label-add {shlex.quote(f'{key}={node.spec.labels[key]}')}" for key in sorted(labels))
-        return Finding(
-            Code.NODE,
-            Severity.ERROR,
-            f"node is down: its machine has joined again as {successor.id}, without this old entry's labels",
-            "to copy them",
-            command=f"pyswarm node update {' '.join(flags)} {successor.id}",
-        )
+        return _with_lost_labels(node, successor, labels)  # removing the old entry would delete them
     remedy = remedy_while_down(node) if successor is None else f"its machine has joined again as {successor.id}"
-    found = Finding(Code.NODE, Severity.ERROR, f"node is down{cause}: {effect}", remedy)
     if data or node.manager is not None:  # the findings about its data and the quorum have the first steps
-        return found
+        return Finding(Code.NODE, Severity.ERROR, message, remedy)
     condition = "if it is gone for good" if successor is None else "to remove this old entry"
-    return replace(found, remedy=f"{remedy}; {condition}", command=f"pyswarm node rm {node.id}")
+    return Finding(Code.NODE, Severity.ERROR, message, f"{remedy}; {condition}", command=f"pyswarm node rm {node.id}")
+
+
+def _binding_data(view: View, node: Node) -> str:
+    """Return what keeps tasks on the node: `volumes`, `folders`, both, or nothing."""
+    kinds = []
+    used_volumes = (volume for volume in homed_on(view, node.id) if users_of(view, volume.spec.name))
+    if any(policy_of(view, volume.labels).waits for volume in used_volumes):
+        kinds.append("volumes")
+    if any(paths.users_of(view, name) for name in folders_on(view, node.id)):
+        kinds.append("folders")
+    return " and ".join(kinds)
+
+
+def _with_expired_certificate(node: Node, effect: str) -> Finding:
+    return Finding(
+        Code.NODE,
+        Severity.ERROR,
+        f"node is down, and its certificate has expired by the leader's clock: {effect}",
+        f"if it is gone for good, run `pyswarm node rm {node.id}`. Otherwise let it join again, which keeps its "
+        "id, labels and volumes. To print the command for it",
+        command="pyswarm join-token worker",
+    )
+
+
+def _with_lost_labels(node: Node, successor: Node, keys: set[str]) -> Finding:
+    labels = (f"{key}={node.spec.labels[key]}" for key in sorted(keys))
+    flags = " ".join(f"--label-add {shlex.quote(label)}" for label in labels)
+    return Finding(
+        Code.NODE,
+        Severity.ERROR,
+        f"node is down: its machine has joined again as {successor.id}, without this old entry's labels",
+        "to copy them",
+        command=f"pyswarm node update {flags} {successor.id}",
+    )
 
 
 def _machine_keys(node: Node) -> list[tuple[str, str]]:

@@ -322,6 +322,7 @@ def lacked_host_memory(view: View, task: Task) -> bool:
 
 
 def _template(task: Task) -> str | Remedy:
+    # Faults of the node come first, because the error may show only their effect.
     if task.status.is_host_oom or task.status.evicted_memory:
         return _NEW_TASK_LACKS_MEMORY if task.is_unproved else _NODE_IS_FULL
     if was_stopped_by_engine(task):

@@ -4,7 +4,7 @@ A warning is a gap that its command closes. A note is a cost that remains, or sa
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from core.clock import MILLISECOND
@@ -76,40 +76,72 @@ def risks_of(
         message = "this cluster is the trial of a recovery: deploy nothing here, and schedule no backups"
         yield Finding(Code.BACKUP, Severity.NOTE, message, subject=CLUSTER)
         return
-    yield from about(CLUSTER, _precautions(tx, now) if own is None else ())
+    if own is None:
+        yield from about(CLUSTER, _precautions(tx, now))
+    visible = own or tx
     voters = {node.id: node.manager.reachability is Reachability.REACHABLE for node in managers if node.manager}
     nodes = [node for node in tx.nodes() if node.status.state is not NodeState.DOWN]
     nodes.sort(key=lambda node: (node.id not in voters, not homed_on(tx, node.id), hostname_of(node)))
-    yield from about(CLUSTER, _ways_to_fail_over(own or tx, nodes))
-    unbound = [(name, {node.id for node, _ in present(tx, name)}) for name in unbound_volumes(own or tx)]
-    yield from about(CLUSTER, (_unbound(name, "has no home, and no backups") for name, on in unbound if not on))
-    rehearsal, budget = Rehearsal(tx, ids, now), MOST_TASKS
-    yield from about(CLUSTER, _missing_zones(nodes) if own is None else ())
-    for name, members_of_zone in _zones(nodes).items():
-        tasks = sum(map(len, _serving_tasks(tx, *members_of_zone).values()))
-        subject = Subject(SubjectKind.ZONE, name)
-        if tasks > budget // 2:  # the other half is for the nodes
-            yield Finding(Code.NODE, Severity.NOTE, "it has too many tasks to be examined", subject=subject)
-            continue
-        budget -= tasks
-        yield from about(subject, _loss_of_zone(tx, rehearsal, members_of_zone, voters, own or tx))
-    for number, node in enumerate(nodes):
-        if budget <= 0:
-            message = f"only {number} of {len(nodes)} nodes were examined: first the managers, then those with data"
-            yield Finding(Code.NODE, Severity.NOTE, message, subject=CLUSTER)
-            return
-        lost = {key: tasks for key, tasks in _serving_tasks(tx, node).items() if (own or tx).service(key)}
-        budget -= _NODE_COST + sum(map(len, lost.values()))
-        quorum = _quorum(voters, {node.id})
-        found = [quorum, *_data(own or tx, node, now, has_backup=cluster_plan(tx) is not None)]
-        found += (_unbound(name, "has no home, and no copy") for name, on in unbound if node.id in on)
-        unspread = _unspread(tx, rehearsal, node, lost)
-        with rehearsal.without([node], has_quorum=not quorum.is_problem):
-            costs = [cost for key, tasks in lost.items() if (cost := _cost(tx, key, tasks, quorum, own or tx))]
-        if unspread:
+    yield from about(CLUSTER, _ways_to_fail_over(visible, nodes))
+    unbound = {name: {node.id for node, _ in present(tx, name)} for name in unbound_volumes(visible)}
+    nowhere = [name for name, node_ids in unbound.items() if not node_ids]
+    yield from about(CLUSTER, (_unbound(name, "has no home, and no backups") for name in nowhere))
+    if own is None:
+        yield from about(CLUSTER, _missing_zones(nodes))
+    losses = _Losses(tx, visible, Rehearsal(tx, ids, now), voters, unbound, now)
+    yield from losses.of_zones(nodes)
+    yield from losses.of_nodes(nodes)
+
+
+@dataclass
+class _Losses:
+    """Finds what the loss of each zone and node would cost, until the budget is used up."""
+
+    tx: Transaction
+    visible: View
+    """Only the risks for its services and data are reported."""
+    rehearsal: Rehearsal
+    voters: dict[str, bool]
+    """Maps the ids of the managers to whether they are reachable."""
+    unbound: dict[str, set[str]]
+    """Maps the names of volumes without a home to the ids of the nodes that have them."""
+    now: int
+    budget: int = MOST_TASKS
+
+    def of_zones(self, nodes: Sequence[Node]) -> Iterator[Finding]:
+        for name, in_zone in _zones(nodes).items():
+            subject = Subject(SubjectKind.ZONE, name)
+            tasks = sum(map(len, _serving_tasks(self.tx, *in_zone).values()))
+            if tasks > self.budget // 2:  # the other half is for the nodes
+                yield Finding(Code.NODE, Severity.NOTE, "it has too many tasks to be examined", subject=subject)
+                continue
+            self.budget -= tasks
+            yield from about(subject, _loss_of_zone(self.tx, self.rehearsal, in_zone, self.voters, self.visible))
+
+    def of_nodes(self, nodes: Sequence[Node]) -> Iterator[Finding]:
+        for number, node in enumerate(nodes):
+            if self.budget <= 0:
+                message = f"only {number} of {len(nodes)} nodes were examined: first the managers, then those with data"
+                yield Finding(Code.NODE, Severity.NOTE, message, subject=CLUSTER)
+                return
+            yield from about(subject_of_node(node), self._of_node(node))
+
+    def _of_node(self, node: Node) -> list[Finding]:
+        tx, visible = self.tx, self.visible
+        lost = {key: tasks for key, tasks in _serving_tasks(tx, node).items() if visible.service(key)}
+        self.budget -= _NODE_COST + sum(map(len, lost.values()))
+        quorum = _quorum(self.voters, {node.id})
+        found = [quorum, *_data(visible, node, self.now, has_backup=cluster_plan(tx) is not None)]
+        for name, node_ids in self.unbound.items():
+            if node.id in node_ids:
+                found.append(_unbound(name, "has no home, and no copy"))
+        unspread = _unspread(tx, self.rehearsal, node, lost)
+        with self.rehearsal.without([node], has_quorum=not quorum.is_problem):
+            costs = [cost for key, tasks in lost.items() if (cost := _cost(tx, key, tasks, quorum, visible))]
+        if unspread:  # one advice takes the place of these services' interruptions
             costs = [cost for cost in costs if cost.code is not Code.INTERRUPTION or cost.services[0] not in unspread]
             found.append(_advice_to_rebalance(unspread))
-        yield from about(subject_of_node(node), [*_joined(costs), *found])
+        return [*_joined(costs), *found]
 
 
 def _zones(nodes: Sequence[Node]) -> dict[str, list[Node]]:

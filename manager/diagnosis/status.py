@@ -162,13 +162,16 @@ def _total(service: Service, slots: Sequence[Slot]) -> int:
 def _phase(view: View, service: Service, slots: Sequence[Slot], done: int, total: int, now: int) -> Phase:
     if service.trial is not None and not service.trial.is_switch:
         return Phase.CANARY
+    # An update says more than the tasks do, except for a paused rollback that has nothing left to do.
     if (phase := _OF_UPDATES.get(state_of(service))) and not has_recovered(view, service, now):
         return phase
     if service.cron is not None and not service.cron.is_running:
         return Phase.SCHEDULED
     mode, has_ended = service.spec.mode, all(is_dead(slot.task) for slot in slots)
+    # A slot gets no further task. A job fails only when its other tasks have ended too.
     if done < total and any(slot.is_abandoned for slot in slots) and (has_ended or not mode.is_job):
         return Phase.FAILED
+    # A global service without slots has not been given its tasks yet.
     if done != total or not (slots or mode in (ServiceMode.REPLICATED, ServiceMode.REPLICATED_JOB)):
         return Phase.STARTING
     return Phase.COMPLETE if has_ended and (slots or mode.is_job) else Phase.RUNNING

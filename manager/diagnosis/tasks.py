@@ -102,32 +102,44 @@ def _lack_of(task: Task) -> Readiness | None:
 
 
 def _starting(view: View, tasks: Sequence[Task], now: int) -> Finding:
+    """Return one finding for tasks that do not run yet. It describes one that fails its check of readiness, if any."""
     task = next(filter(_lack_of, tasks), tasks[0])
-    # Each report about an arriving image changes the task.
     is_fetching = task.status.state is TaskState.PREPARING and task.status.fetched_at
+    # Each report about an arriving image changes the task.
     age = now - (task.meta.created_at if is_fetching else task.meta.updated_at)
     if readiness := _lack_of(task):
-        is_mistake = readiness.state is ReadyState.WRONG_ADDRESS or readiness.http_status == 500
-        severity = Severity.ERROR if is_mistake and age >= _LASTING else severity_of_wait(age)
-        message = f"{label_of(view, task)} is not ready after {whole_seconds(age)}: {ready.reason(readiness)}"
-        return Finding(Code.NOT_READY, severity, message, _TO_BECOME_READY[readiness.state], task)
-    message = f"{label_of(view, task)} has been in the state {task.status.state.name.lower()} for {whole_seconds(age)}"
+        return _not_ready(view, task, readiness, age)
+    state = task.status.state.name.lower()
+    message = f"{label_of(view, task)} has been in the state {state} for {whole_seconds(age)}"
     if len(tasks) > 1:
         message = f"{len(tasks)} tasks do not run yet; {message}"
-    if task.status.err:
+    if task.status.err:  # its node knows the reason
         return Finding(Code.STARTING, severity_of_wait(age), f"{message}: {task.status.err}")
-    if is_prepared_beside(view, task):
+    if is_prepared_beside(view, task):  # clients lose nothing, however long it takes
         return Finding(Code.STARTING, Severity.PROGRESS, f"{message}: the old task runs meanwhile")
     if task.status.state is TaskState.READY:
-        if task.desired_state is TaskState.READY:
-            return Finding(Code.STARTING, Severity.PROGRESS, f"{message}: it waits for a restart delay or an old task")
-        if reason := _wait_for_silent_node(view, task, now):
-            return Finding(Code.STARTING, Severity.WARNING, f"{message}: {reason}", task=task)
-        if task.addresses:
-            message += ": it waits until the nodes of its networks know its addresses"
-    elif age >= _SLOW_MOUNT and not is_fetching and (shares := shares_of(task)):
+        return _prepared(view, task, message, age, now)
+    if age >= _SLOW_MOUNT and not is_fetching and (shares := shares_of(task)):  # a mount that hangs gives no error
         message += f": it may wait for volume {', '.join(shares)}"
         return Finding(Code.STARTING, Severity.WARNING, message, CHECK_THE_SERVER, task)
+    return Finding(Code.STARTING, severity_of_wait(age), message, task=task)
+
+
+def _not_ready(view: View, task: Task, readiness: Readiness, age: int) -> Finding:
+    is_mistake = readiness.state is ReadyState.WRONG_ADDRESS or readiness.http_status == 500
+    severity = Severity.ERROR if is_mistake and age >= _LASTING else severity_of_wait(age)
+    message = f"{label_of(view, task)} is not ready after {whole_seconds(age)}: {ready.reason(readiness)}"
+    return Finding(Code.NOT_READY, severity, message, _TO_BECOME_READY[readiness.state], task)
+
+
+def _prepared(view: View, task: Task, message: str, age: int, now: int) -> Finding:
+    """Return the finding for a task that only has to start. It adds to `message` what the start waits for."""
+    if task.desired_state is TaskState.READY:  # the leader has not asked for the start
+        return Finding(Code.STARTING, Severity.PROGRESS, f"{message}: it waits for a restart delay or an old task")
+    if reason := _wait_for_silent_node(view, task, now):
+        return Finding(Code.STARTING, Severity.WARNING, f"{message}: {reason}", task=task)
+    if task.addresses:
+        message += ": it waits until the nodes of its networks know its addresses"
     return Finding(Code.STARTING, severity_of_wait(age), message, task=task)
 
 

@@ -64,12 +64,12 @@ def may_replace(view: View, service: Service, task: Task, now: int) -> bool:
 
     The maximum number of restarts applies to each slot and spec version.
     """
-    if task.is_excused or ended_with_service(task):
+    if task.is_excused or ended_with_service(task):  # the program has not caused its end
         return True
     policy = policy_of(service)
     if policy.condition is RestartCondition.NONE:
         return False
-    if not ended_by_itself(task) or is_interrupted_server(task):
+    if not ended_by_itself(task) or is_interrupted_server(task):  # its exit code says nothing, and it was no attempt
         return True
     if policy.condition is RestartCondition.ON_FAILURE and task.status.state is TaskState.COMPLETE:
         return False

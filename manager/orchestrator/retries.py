@@ -70,9 +70,9 @@ def backoff_end(view: View, service: Service, task: Task, now: int) -> int:
 
     The backoff of rejected tasks begins when each eligible node has had its try.
     """
-    if not was_rejected_by_node(task) and not _ran_out_of_memory_again(task):
+    if not was_rejected_by_node(task) and not _ran_out_of_memory_again(task):  # a crash has only the restart delay
         return 0
-    if task.is_excused or task.spec_version != service_for(service, task).spec_version:
+    if task.is_excused or task.spec_version != service_for(service, task).spec_version:  # another node or spec may work
         return 0
     policy = task.spec.restart or RestartPolicy()
     if policy.max_attempts or policy.condition is RestartCondition.NONE:
@@ -82,7 +82,7 @@ def backoff_end(view: View, service: Service, task: Task, now: int) -> int:
         wait = _FIRST_MEMORY_BACKOFF << min(_streak_of(task).count - 1, _MAX_DOUBLINGS)
         return ended_at + min(wait, _LONGEST_MEMORY_BACKOFF)
     repeats = _streak_of(task).rejections - _eligible_nodes(view, service, task)
-    if repeats < 0:
+    if repeats < 0:  # a node has not had its try yet
         return 0
     return task.meta.created_at + min(_FIRST_BACKOFF << min(repeats, _MAX_DOUBLINGS), _LONGEST_BACKOFF)
 

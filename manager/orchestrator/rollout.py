@@ -293,7 +293,7 @@ class Rollout:
         state.waiting_task = task
         state.traits.add(Trait.WAITING)
         ended = [other for other in check.tasks if not is_live(other)]
-        if any(may_still_run(check.tx, other) for other in ended):
+        if any(may_still_run(check.tx, other) for other in ended):  # its room may be all that is missing
             return state
         state.traits.add(Trait.UNPLACEABLE)
         deadline = _unplaceable_since(check, task, ended) + PLACEMENT_LIMIT
@@ -302,9 +302,10 @@ class Rollout:
             return state
         has_run_elsewhere = self._updated or self.slots.count(Phase.DELAYED, Phase.MONITORED)
         has_old_task = any(map(was_placed, check.live))
+        # The new spec works, and as many tasks lacked a node before the update.
         if has_run_elsewhere and not has_old_task and self._allowed_unplaced() > 0:
             return SlotState(Phase.EXCUSED)
-        if is_timed_by_release(check.tx, check.service):
+        if is_timed_by_release(check.tx, check.service):  # the release has its own time limit
             state.check_at = check.now + PLACEMENT_LIMIT
             return state
         state.traits.add(Trait.OVERDUE)

@@ -1,4 +1,8 @@
-"""Says whether a task works. All decisions about clients, updates and stops use this one condition."""
+"""Says whether a task works, by its report, its node and its sidecars.
+
+Ask this to know whether a task can serve clients. The state RUNNING alone says only that it had started at its node's
+last report; code that needs just that fact reads the state.
+"""
 
 from enum import Enum, auto
 

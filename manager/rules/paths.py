@@ -125,18 +125,19 @@ def is_checked(uses: Iterable[Use]) -> bool:
 def admits(use: Use, node: Node) -> bool:
     """Return whether a task may use the path on this node."""
     path = use.stored
-    if path is None or not path.is_checked:
+    if path is None or not path.is_checked:  # nobody knows yet which nodes have it
         return False
     is_home = node.id == path.node_id
-    if not checks_paths(node):
+    if not checks_paths(node):  # an older node reports no paths, so only the home is known to have local data
         return is_home or not use.follows_home or path.state.is_network
     state = state_on(node, path)
     if state is None or not state.exists:
         return False
-    if use.follows_home:
+    if use.follows_home:  # the task needs this very data, and no other folder of that name
         return not is_lost(path.state, state) if is_home else is_same(path.state, state)
     if state.kind is PathKind.CONTENT or not use.needs_content:
         return True
+    # The folder is empty here. That will do if it is the one with the content, or if no node has any.
     return is_same(path.state, state) if path.state.kind is PathKind.CONTENT else path.is_complete
 
 

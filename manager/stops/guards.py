@@ -296,26 +296,39 @@ def _overlaps(stop: Stop) -> bool:
 
 
 def _needs_successor(stop: Stop) -> bool:
-    """Return whether the task may work, and is replaced by one that can be prepared or started meanwhile."""
+    """Return whether the task has to stay until its successor is prepared or runs."""
     view, service, task = stop.view, stop.service, stop.task
-    if task.status.state < TaskState.STARTING:
+    if task.status.state < TaskState.STARTING:  # it serves nobody, so it matters only if it would end an outage
         return _is_about_to_start(stop)
-    if stop.reason is StopReason.REBALANCE or _overlaps(stop):
+    if stop.reason is StopReason.REBALANCE:  # nothing is wrong with the task, so the move can wait
         return True
-    if not may_still_run(view, task) and not _update_awaits_node(stop):
+    if _overlaps(stop):  # its replacement starts beside it
+        return True
+    if not may_still_run(view, task) and not _update_awaits_node(stop):  # it is gone, so waiting prolongs the outage
         return False
-    if stop.reason not in _MOVES:
-        is_outdated = task.is_leaving and stop.reason is StopReason.UPDATE
-        return is_safe(view, service) or (is_outdated and starts_first(view, service))
-    if not task.slot or restart_condition(service) is RestartCondition.NONE or condition_of(view, task) not in RUNS:
+    if stop.reason in _MOVES:
+        return _needs_successor_to_move(stop)
+    # Only `safe` prepares a successor first. Under `swarm`, a leaving task still follows its service's update order.
+    is_outdated = task.is_leaving and stop.reason is StopReason.UPDATE
+    return is_safe(view, service) or (is_outdated and starts_first(view, service))
+
+
+def _needs_successor_to_move(stop: Stop) -> bool:
+    view, service, task = stop.view, stop.service, stop.task
+    if not task.slot or restart_condition(service) is RestartCondition.NONE:  # no other node gets a successor
         return False
-    if stop.reason is StopReason.DRAIN and has_local_data(view, task):
+    if condition_of(view, task) not in RUNS:  # it has no clients to keep
+        return False
+    if stop.reason is StopReason.DRAIN and has_local_data(view, task):  # the guard `local_data` decides
         return False
     return is_safe(view, service) or moves_start_first(view, service, task)
 
 
 def _is_about_to_start(stop: Stop) -> bool:
-    """Return whether an update has found the slot down, and this task would end the outage. A rollback distrusts it."""
+    """Return whether an update has found the slot down, and this task would end the outage.
+
+    This does not apply in a rollback, where the task has the version that has just failed.
+    """
     if stop.reason is not StopReason.UPDATE or _is_rollback(stop.service) or not may_still_run(stop.view, stop.task):
         return False
     return any(other.replaces == stop.task.id for other in _successors(stop))

@@ -120,7 +120,7 @@ class SidecarOrchestrator:
         own = service if is_job else _with_spec_of(service, task)
         if is_dead(task):
             restart_at = _restart_time(tx, own, task, main, now)
-            if restart_at > now:
+            if restart_at > now:  # the dead task keeps its place during the delay
                 return restart_at
             is_allowed = may_replace(tx, own, task, now)
             stop(tx, task, StopReason.ENDED)
@@ -128,6 +128,7 @@ class SidecarOrchestrator:
                 return None
             shares = shares_of(service) if is_job else task.main.shares
             task = _create(tx, successor(own, task, self._ids, now), main, shares)
+        # It has been started already, or must not start yet.
         if task.desired_state is not TaskState.READY or _must_wait(service, main):
             return None
         start_at = start_time(tx, own, task, now)

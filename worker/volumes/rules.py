@@ -51,15 +51,15 @@ def next_step(home: VolumeHome, marker: Marker, exists: bool, copies: Collection
     `exists` is whether the engine's volume has a data folder. `copies` has the ids of the volume's complete copies.
     """
     is_outdated = marker.volume_id == home.volume_id and marker.generation < home.generation
-    if not home.is_home:
+    if not home.is_home:  # tasks must not find data here that another node has replaced
         return Step.SET_ASIDE if is_outdated else Step.NONE
-    if exists and marker == Marker.of(home):
+    if exists and marker == Marker.of(home):  # it is up to date
         return Step.NONE
-    if home.is_installed and home.has_data:
+    if home.is_installed and home.has_data:  # the data was here, so an empty volume would hide its loss
         return Step.MISSING
-    if home.origin:
+    if home.origin:  # a move or restore brings the data
         return Step.INSTALL if home.origin in copies else Step.MISSING
-    if home.has_data:
+    if home.has_data:  # the node had the data before it became the home
         return Step.ADOPT if exists else Step.MISSING
     return Step.RENEW if is_outdated else Step.CREATE
 

@@ -83,17 +83,17 @@ class Judge:
     def _in_release(self, member: ReleasedService, service: Service | None) -> Standing:
         release = self._release
         spec = unpacked(release.specs).wanted.get(member.name)
-        if service is None and spec is None:
+        if service is None and spec is None:  # the release has removed it
             return self._of_removed(member)
         if is_past_watch(release) and spec is not None and not has_mark(release, service):
             return Standing(Progress.DONE)  # a user has changed or removed it since
-        if service is None or spec is None or not has_mark(release, service):
+        if service is None or spec is None or not has_mark(release, service):  # the release has not touched it yet
             return self._before_its_turn(member, spec)
         if release.watch is not None and any(change.service == member.name for change in release.watch.changes):
-            spec = service.spec
+            spec = service.spec  # a user has updated it during the watch, which is no rollback
         if not is_past_watch(release):
             return ServiceJudge(self._view, release, member, service, spec, self._now).standing(self._routes)
-        if is_switching(service) and service.trial and service.trial.step_started_at:
+        if is_switching(service) and service.trial and service.trial.step_started_at:  # the old tasks still stand by
             return Standing(Progress.RETIRING)
         return self._while_tasks_stop(service.id)
 
@@ -162,21 +162,21 @@ class Judge:
     def _before_its_turn(self, member: ReleasedService, spec: ServiceSpec | None) -> Standing:
         """Judge a service that has not got its `spec` yet, which is None if the release removes it."""
         release = self._release
-        if release.state == State.WAITING:
+        if release.state == State.WAITING:  # a migration of an earlier release still runs
             return Standing(Progress.WAITING, [item.spec.name for item in busy_one_shots(self._view, release.stack)])
-        if release.state != State.RUNNING:
+        if release.state != State.RUNNING:  # the release has ended or failed before its turn
             return Standing(Progress.UNTOUCHED)
-        if volumes := pending_backups(release):
+        if volumes := pending_backups(release):  # nothing changes before the backups are complete
             active_until = last_backup_progress(self._view, release, self._now)
             return Standing(Progress.WAITING, [f"the backup of {name}" for name in volumes], active_until=active_until)
         if spec is not None:
             unplaceable = [name for name in self._unplaceable() if name != member.name] if member.is_one_shot else []
             return Standing(Progress.WAITING, self._awaited_by(member, spec, unplaceable), unplaceable=unplaceable)
-        if not member.is_removed_last:
+        if not member.is_removed_last:  # it is removed at once
             return Standing(Progress.WAITING)
-        if not is_past_watch(release):
+        if not is_past_watch(release):  # a revert would need it
             return Standing(Progress.WAITING, [_THE_WATCH], watch_time=self._watch_time_of_removal(member))
-        if self._services[member.name].is_passive:
+        if self._services[member.name].is_passive:  # its successor has the clients
             return Standing(Progress.WAITING)
         return Standing(Progress.WAITING, [f"the old tasks of {name}" for name in self._with_open_requests()])
 

@@ -172,15 +172,16 @@ class ServiceJudge:
         return has_completed(self._view, service) or 0 in (count_of(service.spec), service.spec.completions)
 
     def _cause_of_failure(self) -> ReleaseCause | None:
+        # Nobody knows how far it has come, so it must not run again unasked.
         if self._release.state == State.RUNNING and (lost := lost_migration(self._view, self._service)):
             message = f"{unknown_end(self._view, lost)}; check what it has done, and deploy again to repeat it"
             return ReleaseCause(Cause.ONE_SHOT_FAILED, message, self._member.name)
-        if killed := self._killed_for_memory():
+        if killed := self._killed_for_memory():  # before other failures, because it needs other advice
             message = f"{self._described(killed, killed.status.err)}; {self._memory_advice()}"
             return ReleaseCause(Cause.OUT_OF_MEMORY, message, self._member.name, killed.id)
         if self._is_rolled_back() or self._has_failed_tasks():
             return self._failure()
-        if self._is_revert and (reason := self._why_quorum_blocks()):
+        if self._is_revert and (reason := self._why_quorum_blocks()):  # only a returning node would help
             message = f"{reason}; the rollback continues when the missing members are back"
             return ReleaseCause(Cause.NO_PROGRESS, message, self._member.name)
         if not self._is_first:  # in a new stack, the database may still start

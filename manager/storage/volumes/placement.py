@@ -44,15 +44,15 @@ class VolumePlacement:
         # The policy `prefer` must not abandon data that a user has just brought to another node than the task's others.
         usable = [volume for volume, _ in settled if not advice.obstacle_of(tx, volume)]
         brought = [volume for volume in usable if volume.origin]
-        if pinned:
+        if pinned:  # their policy is to wait for the data
             return _to_home(tx, [*pinned, *brought])
         if brought and len({volume.node_id for volume in usable}) > 1:
             return _to_home(tx, usable)
         for volume, _ in settled:
             obstacle = advice.obstacle_of(tx, volume)
-            if obstacle == advice.NOT_CONNECTED:
+            if obstacle == advice.NOT_CONNECTED:  # the leader has not heard from the home yet, which is no failure
                 return _to_home(tx, [volume])
-            if obstacle in ("", advice.LOST):
+            if obstacle in ("", advice.LOST):  # the home can run tasks, even if it has lost the data
                 return Destination(volume.node_id, may_leave=True)
         usable_others = (volume for volume in _of_same_group(tx, bindings) if not advice.obstacle_of(tx, volume))
         return next((Destination(volume.node_id, may_leave=True) for volume in usable_others), Destination())

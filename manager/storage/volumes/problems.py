@@ -21,6 +21,7 @@ from core.model import (
     TransferStep,
     Volume,
     VolumeRuns,
+    VolumeTransfer,
 )
 from core.settings.volumes import SHARING, BackupMode, Policy, Sharing, own_labels, settings_of
 from core.units import format_size
@@ -252,18 +253,30 @@ def _must_set_aside(home: Node, volume: Volume) -> bool:
 
 def progress_in(view: View, service: Service) -> list[str]:
     """Describe the moves, restores and waiting backups during which the service's tasks still run."""
-    claims = (claim for task in view.tasks_of_service(service.id) if is_live(task) for claim in task.volumes)
     found = []
-    for volume in (view.get(Volume, volume_id) for volume_id in dict.fromkeys(claim.volume_id for claim in claims)):
-        if volume is not None and volume.transfer is not None and volume.transfer.is_active:
-            status = transfers.progress_of(view, volume)
-            done = f": {format_size(status.copied)} of {format_size(status.total)}" if status.total else ""
-            if reason := why_transfer_waits(view, volume):
-                done = f", and waits: {reason}"
-            found.append(advice.on_transfer(view, volume.spec.name, volume.transfer) + done)
-        if volume is not None and (reason := why_run_waits(volume.backup)):
+    for volume in _claimed_volumes(view, service):
+        if volume.transfer is not None and volume.transfer.is_active:
+            found.append(_on_progress(view, volume, volume.transfer))
+        if reason := why_run_waits(volume.backup):
             found.append(f"the backup of volume {volume.spec.name} waits: {reason}")
     return found[:_MOST]
+
+
+def _claimed_volumes(view: View, service: Service) -> Iterator[Volume]:
+    """Yield each volume of the service's live tasks once."""
+    live = filter(is_live, view.tasks_of_service(service.id))
+    volume_ids = dict.fromkeys(claim.volume_id for task in live for claim in task.volumes)
+    for volume_id in volume_ids:
+        if volume := view.get(Volume, volume_id):
+            yield volume
+
+
+def _on_progress(view: View, volume: Volume, transfer: VolumeTransfer) -> str:
+    text = advice.on_transfer(view, volume.spec.name, transfer)
+    if reason := why_transfer_waits(view, volume):
+        return f"{text}, and waits: {reason}"
+    status = transfers.progress_of(view, volume)
+    return f"{text}: {format_size(status.copied)} of {format_size(status.total)}" if status.total else text
 
 
 def why_transfer_waits(view: View, volume: Volume) -> str:

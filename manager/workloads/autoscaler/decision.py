@@ -73,18 +73,18 @@ class Decision(NamedTuple):
 def decide(settings: Autoscale, seen: Observation, window: Window, now: int) -> Decision:
     """Return the next number of replicas of a service that is not stopped."""
     current = seen.replicas
-    if (allowed := settings.within_range(current)) != current:
+    if (allowed := settings.within_range(current)) != current:  # the range applies whatever the load
         return Decision(allowed, Window(allowed), f"the range is {settings.minimum}-{settings.maximum}")
     leading = max(seen.readings, key=lambda reading: (_recommendation(reading, seen), _ratio(reading)))
     wanted = settings.within_range(_recommendation(leading, seen))
     window = window.add(wanted, now, settings.down_after)
-    if wanted > current and not seen.unplaced:
+    if wanted > current and not seen.unplaced:  # more tasks do not help while some have no node
         return Decision(min(wanted, max(2 * current, current + _STEP)), window, describe_load(leading.load))
     if wanted >= current:
         return Decision(current, window, hold=_hold(settings, seen))
-    if seen.is_updating:
+    if seen.is_updating:  # the load during an update is not the usual one
         return Decision(current, window, hold=Hold.UPDATING)
-    if window.highest >= current:
+    if window.highest >= current:  # the tasks were needed a short time ago
         shrinks_at = window.last_need_of(current) + settings.down_after
         return Decision(current, window, hold=Hold.DOWN_AFTER, shrinks_at=shrinks_at)
     return Decision(settings.within_range(window.highest), window, describe_load(leading.load))

@@ -1,6 +1,6 @@
 """Deploys a stack: as a release that the cluster carries out, or else directly."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from core.settings.releases import Action
@@ -125,22 +125,36 @@ def _report_changes(
 ) -> None:
     """Report what the release changes. Under the policy swarm, list all services in the words of `docker stack`."""
     release = response.get("Release")
+    objects = response.get("Objects") or ()
     entries = changed_services(release) if release else []
-    for item in response.get("Objects") or ():
-        reporter.info(f"{'Creating' if item['Action'] == Action.CREATE else 'Updating'} {item['Kind']} {item['Name']}")
+    for item in objects:
+        verb = "Creating" if item["Action"] == Action.CREATE else "Updating"
+        reporter.info(f"{verb} {item['Kind']} {item['Name']}")
     changed = [item["Name"] for item in entries if item["Action"] != Action.RUN]  # a start keeps the routes
     earlier_specs = [before[name]["Spec"] for name in changed if name in before]
     report_removed_routes(earlier_specs, desired.services, reporter)
     _warn_of_removals(response, reporter)
-    if started := sorted(item["Name"] for item in started_services(release)):
+    started = sorted(item["Name"] for item in started_services(release))
+    if started:
         reporter.info(f"Starting the stopped services: {', '.join(started)}")
     if options.is_safe:
-        unchanged = "No service changes." if response.get("Objects") else "No changes."
-        reporter.info(heading(release) if release else unchanged)
-        for line in plan_lines(release):
-            reporter.info(line)
-        return
-    for name in sorted(item["Name"] for item in entries if item["Action"] == Action.REMOVE):
+        _report_plan(release, bool(objects), reporter)
+    else:
+        _report_like_docker(desired, before, entries, reporter)
+
+
+def _report_plan(release: api.Release | None, has_new_objects: bool, reporter: Reporter) -> None:
+    unchanged = "No service changes." if has_new_objects else "No changes."
+    reporter.info(heading(release) if release else unchanged)
+    for line in plan_lines(release):
+        reporter.info(line)
+
+
+def _report_like_docker(
+    desired: DesiredStack, before: Mapping[str, api.Service], entries: Sequence[api.ReleasedService], reporter: Reporter
+) -> None:
+    removed = sorted(item["Name"] for item in entries if item["Action"] == Action.REMOVE)
+    for name in removed:
         reporter.info(f"Removing service {name}")
     for (service,) in independent_groups(desired.services, 1):
         reporter.info(description(service, before.get(service["Name"])))

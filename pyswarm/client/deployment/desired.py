@@ -90,55 +90,100 @@ def desired_stack(
     _check_names(stack, name)
     _check_owner(client, stack, name, intent)
     stack = with_implied_mounts(stack)
+    desired, existing = _converted(client, stack, name, options, reporter)
+    for service in desired.services:
+        check_known_fields(client, service)
+    _keep_counts(desired.services, existing)
+
+    checked = with_placeholder_ids(desired.services)
+    policy = policy_read(name, checked, desired.networks, intent)
+    reads = [*_check_reads(desired, checked, existing, options.prune), *next_reads(desired)]
+    client.prefetch(reads, guard=policy)
+    limit_notes = check_policy(client, stack, name, policy)
+    desired = desired._replace(notes=[*desired.notes, *limit_notes])
+    _check_against_cluster(client, desired, checked, existing, options.prune, reporter)
+    return desired
+
+
+def _converted(
+    client: Client, stack: Stack, name: str, options: DeployOptions, reporter: Reporter
+) -> tuple[DesiredStack, list[api.Service]]:
+    """Return the objects that the files describe, and the cluster's services. Warn of what will work differently."""
     networks, external = network_bodies(stack, name)
     files = {noun: file_bodies(stack, name, f"{noun}s") for noun in NOUNS}
     services = [service_body(stack, name, key) for key in stack.services]
     copied = convert_project_paths(client, stack, name, services, options)
     existing = client.get("/services")
     if options.copies_files(client.is_remote):
-        for warning in once_each(uncopied_paths(stack, name, existing)):
-            reporter.warn_once(warning)
+        _warn(reporter, once_each(uncopied_paths(stack, name, existing)))
     on_nodes = label_paths(client, stack, name, services, existing, options.leave_data)
-    stated = stated_updates(services, stack) if options.is_safe else {}
+    stated: Mapping[str, api.StatedUpdate] = {}
     if options.is_safe:
-        services = with_safe_defaults(services, stack, can_end_streams=options.has_plans)
-        if not options.leader_chooses_order:
-            services, stated = with_default_orders(services, stated, options.has_watch), {}
-        make_secrets_private(services, stack)
-    for warning in () if options.is_safe else once_each(short_starts(stack)):
-        reporter.warn_once(warning)
-    for warning in () if options.has_plans else once_each(lost_volumes(stack)):
-        reporter.warn_once(warning)
+        services, stated = _under_safe(services, stack, options)
+    _warn_of_differences(stack, name, existing, options, reporter)
+    _warn(reporter, [f"WARNING: {warning}" for warning in (*copied.warnings, *on_nodes.warnings)])
+    notes = [*copied.notes, *on_nodes.notes]
+    return DesiredStack(name, networks, external, files, services, stack, copied, notes, stated=stated), existing
+
+
+def _under_safe(
+    services: list[api.ServiceSpec], stack: Stack, options: DeployOptions
+) -> tuple[list[api.ServiceSpec], Mapping[str, api.StatedUpdate]]:
+    """Return the specs with the defaults of the policy `safe`, and what the leader needs to choose their orders."""
+    stated = stated_updates(services, stack)
+    services = with_safe_defaults(services, stack, can_end_streams=options.has_plans)
+    if not options.leader_chooses_order:
+        services = with_default_orders(services, stated, options.has_watch)
+        stated = {}
+    make_secrets_private(services, stack)
+    return services, stated
+
+
+def _warn_of_differences(
+    stack: Stack, name: str, existing: list[api.Service], options: DeployOptions, reporter: Reporter
+) -> None:
+    """Warn of what the cluster does differently from Compose."""
+    if not options.is_safe:
+        _warn(reporter, once_each(short_starts(stack)))
+    if not options.has_plans:
+        _warn(reporter, once_each(lost_volumes(stack)))
     deployed = {service["Spec"]["Name"] for service in existing}
     new_keys = [key for key in stack.services if service_name(name, key) not in deployed]
-    for warning in once_each(unexpected_restarts(stack, new_keys)):
+    _warn(reporter, once_each(unexpected_restarts(stack, new_keys)))
+
+
+def _warn(reporter: Reporter, warnings: Iterable[str]) -> None:
+    for warning in warnings:
         reporter.warn_once(warning)
-    for warning in (*copied.warnings, *on_nodes.warnings):
-        reporter.warn_once(f"WARNING: {warning}")
-    notes = [*copied.notes, *on_nodes.notes]
-    desired = DesiredStack(name, networks, external, files, services, stack, copied, notes, stated=stated)
-    for service in desired.services:
-        check_known_fields(client, service)
+
+
+def _keep_counts(services: Iterable[api.ServiceSpec], existing: Iterable[api.Service]) -> None:
     specs = {service["Spec"]["Name"]: service["Spec"] for service in existing}
-    for service in desired.services:
+    for service in services:
         service["Mode"] = with_kept_count(service, specs.get(service["Name"]))["Mode"]
-    checked = with_placeholder_ids(desired.services)
-    policy = policy_read(name, checked, desired.networks, intent)
-    client.prefetch([*_check_reads(desired, checked, existing, options.prune), *next_reads(desired)], guard=policy)
-    limit_notes = check_policy(client, stack, name, policy)
-    desired = desired._replace(notes=[*desired.notes, *limit_notes])
+
+
+def _check_against_cluster(
+    client: Client,
+    desired: DesiredStack,
+    checked: Sequence[api.ServiceSpec],
+    existing: list[api.Service],
+    prune: bool,
+    reporter: Reporter,
+) -> None:
+    """Raise an error for the first thing that the cluster would refuse. `checked` has placeholders for ids."""
+    stack, name = desired.source, desired.name
     _check_external(client, stack, desired)
     known_networks = client.get("/networks") if stack.networks else ()
-    for warning in check_networks(stack, name, known_networks):
-        reporter.warn_once(warning)
+    _warn(reporter, check_networks(stack, name, known_networks))
     _check_new_networks(client, stack, desired, known_networks)
     _check_existing(stack, desired, existing)
-    _check_ports(stack, name, options.prune, existing)
-    port_holders(desired.services, {service["Spec"]["Name"]: service for service in existing})  # raises InvalidArgument
+    _check_ports(stack, name, prune, existing)
+    by_name = {service["Spec"]["Name"]: service for service in existing}
+    port_holders(desired.services, by_name)  # raises InvalidArgument
     with refusals_with_lines(stack, name, lambda body: client.ask(check_read(with_placeholder_ids([body])))):
         check_services(client, checked, reporter)
-    _check_routes(client, desired, checked, existing, options.prune)
-    return desired
+    _check_routes(client, desired, checked, existing, prune)
 
 
 def _check_reads(

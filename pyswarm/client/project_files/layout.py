@@ -52,7 +52,8 @@ class Placed(NamedTuple):
     folder: PurePosixPath | None
     """The folder whose volume the mount gets: `use.source` or a parent. None if the mount gets a copy."""
     outer: Use | None = None
-    """Set if the file does not have this mount: it shows a volume at its place inside the mount `outer`."""
+    """Set only for a mount that pyswarm adds. The file's mount `outer` has a subfolder that is kept in a volume, and
+    the added mount puts that volume there."""
 
 
 def place(

@@ -347,6 +347,7 @@ class Release(TypedDict):
     Services: list[ReleasedService]
     Backups: NotRequired[list[ReleaseBackup]]
     FirstFailure: NotRequired[FirstFailure]
+    """The first release with backups since the last success, if that is an earlier one."""
     Evidence: NotRequired[Evidence]
     KeptWorse: NotRequired[bool]
     """Whether the release has succeeded although paths became worse."""
@@ -356,7 +357,6 @@ class Release(TypedDict):
     WatchProlonged: NotRequired[bool]
     WatchTime: NotRequired[int]
     """The planned length of the watch, while all services have the new version."""
-    """The first release with backups since the last success, if that is an earlier one."""
     RestoreCommands: NotRequired[list[str]]
     Restorable: NotRequired[bool]
     Differs: NotRequired[list[str]]
@@ -366,13 +366,19 @@ ReleasedObject = TypedDict("ReleasedObject", {"Kind": str, "Name": str, "Action"
 
 
 class StatedUpdate(TypedDict):
-    """What the files state about the updates of a service in a release's request."""
+    """Tells the leader which settings of a service's updates come from its compose files.
+
+    A spec does not show whether a value is the user's or a default. The leader chooses only what the files leave open.
+    """
 
     Order: bool
+    """Whether the files set `update_config.order`."""
     RollbackOrder: bool
+    """Whether they set `rollback_config.order`."""
     Pace: bool
-    """Whether they set a parallelism or a delay."""
+    """Whether they set `parallelism` or `delay` in `update_config`."""
     Dependents: bool
+    """Whether a service outside this one's group names it in `depends_on`. It may then be a server."""
 
 
 class ReleaseResult(TypedDict):

@@ -58,10 +58,10 @@ async def proxy_request(request: web.Request) -> web.StreamResponse:
         return await remove_volumes(request, path, headers, volume)
     if CREATES_CONTAINER.match(path):
         return await _create(request, path, headers)
-    if CHANGED_BODY in request:
+    if CHANGED_BODY in request:  # the client's length is that of the old body
         headers = [(name, value) for name, value in headers if name.lower() != "content-length"]
         return await _exchange(request, path, headers, request[CHANGED_BODY])
-    if stream is None:
+    if stream is None:  # an ordinary request, without an upgrade of the connection
         # If `locate` has already read the body, `read` returns the body again.
         content = request.content.iter_any() if request.can_read_body else await request.read() or None
         return await _exchange(request, path, headers, content)

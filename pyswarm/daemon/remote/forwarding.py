@@ -36,16 +36,16 @@ async def locate(request: web.Request, path: str) -> Remote | str:
     Raises FailedPrecondition if the container is on another node and the call cannot be forwarded.
     """
     call, view = parse_call(request.method, path), node_of(request).view()
-    if view is None:
+    if view is None:  # only managers know where tasks run
         return path
     if call is not None and call.is_exec:
         command = request.app[COMMANDS].get(call.ref)
-        if command is None:
+        if command is None:  # this daemon has not forwarded it, so it is the engine's
             return path
         return Remote(request, call, command.task, hostname(view, command.task.node_id), command)
     any_call = call or parse_any_container_call(request.method, path)
     task = await _find_task(request, view, any_call.ref) if any_call is not None else None
-    if any_call is None or task is None:
+    if any_call is None or task is None:  # it concerns no task
         return path
     node = hostname(view, task.node_id)
     if task.node_id == node_of(request).status().node_id:

@@ -126,16 +126,11 @@ def _read_stated(fields: Fields | None) -> StatedUpdate | None:
 
 
 def show_release(release: Release, details: Mapping[str, api.ReleaseProgress], with_specs: bool = False) -> api.Release:
-    """`details` has further fields for some services, by their names."""
-    options = release.options
-    services: list[api.ReleasedService] = [
-        {
-            **_show_service(member),
-            **details.get(member.name, {}),
-            **(_show_specs(release, member) if with_specs else api.ReleaseSpecs()),
-        }
-        for member in release.services
-    ]
+    """Return the release's JSON. `details` has further fields for some services, by their names."""
+    options, watch = release.options, release.watch
+    has_ended = release.state not in ACTIVE
+    ended_at = release.ended_at or release.meta.updated_at
+    evidence = watch.evidence if watch else None
     shown: api.Release = {
         "Stack": release.stack,
         "Number": release.number,
@@ -143,7 +138,7 @@ def show_release(release: Release, details: Mapping[str, api.ReleaseProgress], w
         "By": options.by,
         "Revert": options.revert,
         **omit_zero(
-            EndedAt=release.state not in ACTIVE and show_time(release.ended_at or release.meta.updated_at),
+            EndedAt=has_ended and show_time(ended_at),
             ClientUser=options.client_user,
             ClientHost=options.client_host,
             Commit=options.commit,
@@ -162,13 +157,23 @@ def show_release(release: Release, details: Mapping[str, api.ReleaseProgress], w
             RestoreCommands=restore_commands(release),
             Strict=options.is_strict,
             KeptWorse=bool(kept_paths(release)),
-            Recovered=release.watch is not None and release.watch.has_recovered,
-            WatchProlonged=release.watch is not None and release.watch.is_prolonged,
-            Evidence=_show_evidence(release.watch.evidence) if release.watch and release.watch.evidence else None,
+            Recovered=watch is not None and watch.has_recovered,
+            WatchProlonged=watch is not None and watch.is_prolonged,
+            Evidence=_show_evidence(evidence) if evidence else None,
         ),
-        "Services": services,
+        "Services": [_show_member(release, member, details, with_specs) for member in release.services],
     }
-    return {**show_meta(release.id, release.meta), **shown} if release.meta.version else shown
+    if not release.meta.version:  # that of a dry run is not stored
+        return shown
+    return {**show_meta(release.id, release.meta), **shown}
+
+
+def _show_member(
+    release: Release, member: ReleasedService, details: Mapping[str, api.ReleaseProgress], with_specs: bool
+) -> api.ReleasedService:
+    progress = details.get(member.name, api.ReleaseProgress())
+    specs = _show_specs(release, member) if with_specs else api.ReleaseSpecs()
+    return {**_show_service(member), **progress, **specs}
 
 
 def show_object(item: ReleasedObject) -> api.ReleasedObject:

@@ -1,4 +1,4 @@
-"""Judges the cluster's state: the status of each service, and findings about what is wrong. Clients only show them.
+"""Judges the cluster's state: the status of each service, and findings about what is wrong.
 
 Both are computed from a view of the store, and never stored.
 

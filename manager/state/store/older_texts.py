@@ -52,8 +52,7 @@ _CANARY_FAILED = re.compile(r"because of the canary's errors: (.+)", re.DOTALL)
 def with_codes(item: T) -> T:
     """Return the object with the codes that its texts stand for. Codes that it has already stay."""
     if isinstance(item, Task):
-        status = status_with_code(item.status)
-        return item if status is item.status else cast(T, replace(item, status=status))
+        return cast(T, _task_with_codes(item))
     if isinstance(item, Service) and _BLOCKED.match(item.wait_reason):
         return cast(T, replace(item, is_blocked=True))
     if isinstance(item, Volume):
@@ -61,6 +60,15 @@ def with_codes(item: T) -> T:
     if isinstance(item, Node) and item.port_errors:
         return cast(T, _node_with_codes(item))
     return item
+
+
+def _task_with_codes(task: Task) -> Task:
+    if (status := status_with_code(task.status)) is not task.status:
+        task = replace(task, status=status)
+    streak = task.failures
+    if streak is not None and (last := status_with_code(streak.last)) is not streak.last:
+        task = replace(task, failures=replace(streak, last=last))
+    return task
 
 
 def status_with_code(status: TaskStatus) -> TaskStatus:

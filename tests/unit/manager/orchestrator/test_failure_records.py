@@ -5,7 +5,17 @@ from dataclasses import replace
 import pytest
 
 from core.clock import SECOND
-from core.model import FailureAction, Service, Task, TaskState, TaskStatus, UpdateConfig, UpdateState, UpdateStatus
+from core.model import (
+    FailureAction,
+    Service,
+    StatusCode,
+    Task,
+    TaskState,
+    TaskStatus,
+    UpdateConfig,
+    UpdateState,
+    UpdateStatus,
+)
 from manager.orchestrator.update_details import failure_of
 from tests.support.memory.small_cluster import SmallCluster, spec
 from tests.support.memory.updating import status
@@ -20,7 +30,9 @@ def crash(cluster: SmallCluster, service: Service, after: int = 1) -> Task:
     (task,) = cluster.running(service.id)
     cluster.wait(after)
     started = task.status.timestamp
-    ended = TaskStatus(started + after * SECOND, TaskState.FAILED, err=ERROR, started_at=started)
+    ended = TaskStatus(
+        started + after * SECOND, TaskState.FAILED, err=ERROR, started_at=started, code=StatusCode.EXITED
+    )
     cluster.report_status(task.node_id, task.id, ended)
     return replace(task, status=ended)
 

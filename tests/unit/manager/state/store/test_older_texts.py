@@ -8,6 +8,7 @@ from core.codec import encode
 from core.levels import LEVEL_0_6
 from core.model import (
     DataLeft,
+    FailureStreak,
     Node,
     PortError,
     Service,
@@ -60,6 +61,7 @@ WITH_CODES = [
     task(S.FAILED, StatusCode.HOST_RESTARTED, err=f"{EXIT}: {RESTART}"),
     task(S.COMPLETE, StatusCode.HOST_RESTARTED, err=RESTART),
     task(S.FAILED, StatusCode.REMOVED, err="the container was removed, but not by pyswarm"),
+    Task("t", failures=FailureStreak(last=TaskStatus(1, S.FAILED, err=EXIT, code=StatusCode.EXITED))),
     Service("s", spec=ServiceSpec("web"), wait_reason=BLOCKED, is_blocked=True),
     volume(left=DataLeft(reason="has another volume of this name", is_other_copy=True)),
     volume(left=DataLeft(reason="has lost the volume", was_missing=True)),

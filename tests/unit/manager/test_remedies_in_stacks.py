@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from core.model import ContainerSpec, Task, TaskSpec, TaskState, TaskStatus, UpdateState, UpdateStatus
+from core.model import ContainerSpec, StatusCode, Task, TaskSpec, TaskState, TaskStatus, UpdateState, UpdateStatus
 from core.settings.labels import STACK
 from core.settings.releases import Revert
 from manager.diagnosis import Code, of_service
@@ -15,16 +15,16 @@ from tests.support.memory.small_cluster import SmallCluster
 
 
 @pytest.mark.parametrize(
-    ("error", "key", "flag"),
+    ("error", "code", "key", "flag"),
     [
-        ("it used more memory than its limit (OOM)", "`deploy.resources.limits.memory`", "--limit-memory"),
-        ("unhealthy container", "`healthcheck.start_period`", "--health-start-period"),
-        ("unable to find user", "`user`", "--user"),
+        ("", StatusCode.OUT_OF_MEMORY, "`deploy.resources.limits.memory`", "--limit-memory"),
+        ("unhealthy container", "", "`healthcheck.start_period`", "--health-start-period"),
+        ("unable to find user", "", "`user`", "--user"),
     ],
 )
-def test_remedy_names_the_key_of_the_file_instead_of_a_command(error: str, key: str, flag: str):
+def test_remedy_names_the_key_of_the_file_instead_of_a_command(error: str, code: str, key: str, flag: str):
     spec = TaskSpec(ContainerSpec(labels={STACK: "shop"}))
-    alone = Task(status=TaskStatus(state=TaskState.FAILED, err=error))
+    alone = Task(status=TaskStatus(state=TaskState.FAILED, err=error, code=code))
     assert flag in remedy(Store(), alone).command
     found = remedy(Store(), replace(alone, spec=spec))
     assert found.words.endswith(f"{key} in the compose file")

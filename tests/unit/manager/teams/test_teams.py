@@ -24,6 +24,7 @@ from core.model import (
     RouterSpec,
     RunOptions,
     Service,
+    StatusCode,
     Subnet,
     Task,
     TaskLimits,
@@ -144,7 +145,9 @@ async def test_team_sees_the_tasks_of_its_removed_service_until_they_have_stoppe
 
 async def test_oom_kill_names_the_default_limit_of_the_team() -> None:
     world = await new_world(team(limits=TaskLimits(memory_bytes=64 << 20)))
-    killed = TaskStatus(state=TaskState.FAILED, err="it used more memory than its limit (OOM)")
+    killed = TaskStatus(
+        state=TaskState.FAILED, err="it used more memory than its limit (OOM)", code=StatusCode.OUT_OF_MEMORY
+    )
     task = Task("task", spec=web().task, service_name="shop_web", status=killed)
     assert "its team's default, 64MiB" in remedy(world.store, task)[0]
     limited = replace(task.spec, resources=ResourceRequirements(Resources(memory_bytes=10 << 20)))

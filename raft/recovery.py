@@ -6,6 +6,7 @@ No member may run on this node meanwhile, except during `replay_log`. The new me
 
 import secrets
 from collections.abc import Callable, Iterable
+from contextlib import closing
 from pathlib import Path
 
 from core.errors import FailedPrecondition
@@ -113,8 +114,7 @@ def create_from_copy(folder: Path, addr: str, identity: NodeIdentity, index: int
     except BaseException:
         writer.abandon()
         raise
-    journal = Journal(owner, Contents(), [], unfinished, keys.current)
-    journal.restart(entries)
-    journal.sync()
-    journal.close()
+    with closing(Journal(owner, Contents(), [], unfinished, keys.current)) as journal:
+        journal.restart(entries)
+        journal.sync()
     move_file(unfinished, folder)

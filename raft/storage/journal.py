@@ -237,6 +237,7 @@ class Journal:
             self._sync(self._descriptor)
             move_file(unfinished, path)
         except OSError as error:
+            self.close()  # the constructor's caller gets no journal that it could close
             raise self._fail(error) from error
 
     def _all_entries(self) -> Iterator[pb.RaftJournalBatch]:

@@ -27,9 +27,13 @@ def create_journal(
 ) -> Journal:
     """Create a journal with `entries`. Raises StorageFailed."""
     journal = Journal(owner, Contents(), [], folder, key, sync)
-    for entry in (FIRST, *entries):
-        journal.append(entry)
-    journal.sync()
+    try:
+        for entry in (FIRST, *entries):
+            journal.append(entry)
+        journal.sync()
+    except BaseException:
+        journal.close()
+        raise
     return journal
 
 

@@ -81,9 +81,13 @@ class LoneMember:
         path = self.state.folder / f"snapshot.{self.snapshots}"
         try:
             writer = SnapshotWriter(path, self.state.owner, self.state.keys.current, state)
-            for chunk in encode():
-                writer.write(chunk)
-            writer.finish()
+            try:
+                for chunk in encode():
+                    writer.write(chunk)
+                writer.finish()
+            except OSError:
+                writer.abandon()
+                raise
         except OSError:
             self.algorithm.post(ev.SnapshotReady(at.entry.idx, None))
         else:

@@ -4,6 +4,7 @@ The ids S8 and S9 in test names refer to docs/internals/raft.md.
 """
 
 import errno
+import gc
 import os
 import shutil
 from contextlib import suppress
@@ -209,3 +210,10 @@ def test_S8_failed_creation_leaves_a_complete_log_or_none(tmp_path: Path, number
             storage.create(folder, CLUSTER, NODE, None).journal.close()
         storage.load(folder, CLUSTER, NODE).journal.close()
     assert step > 10
+    assert [path for path in open_files() if path.is_relative_to(tmp_path)] == []
+
+
+def open_files() -> list[Path]:
+    """Return the files that this process has open, also the deleted ones."""
+    gc.collect()  # files that are only read are closed with their objects
+    return [link.resolve() for link in Path("/proc/self/fd").iterdir()]

@@ -101,7 +101,7 @@ async def tab(profile: BrowserContext) -> AsyncIterator[Visit]:
 
 
 def tasks_of_web(dashboard: Dashboard, *slots: int) -> list[Task]:
-    tasks = dashboard.cluster.tasks.values()
+    tasks = sorted(dashboard.cluster.tasks.values(), key=lambda task: task.slot)
     return [task for task in tasks if task.service_name == "web" and task.slot in slots and is_live(task)]
 
 

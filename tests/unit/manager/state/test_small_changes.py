@@ -15,7 +15,7 @@ from manager.transactions.services import update_service
 from tests.support.instructions import count_instructions
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def leaders() -> list[Leader]:
     """Return the leaders of a small cluster, and of a cluster with five times as many nodes and tasks."""
     return [Leader(filled(nodes, tasks)) for nodes, tasks in ((100, 400), (500, 2_000))]

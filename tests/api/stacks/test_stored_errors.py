@@ -104,9 +104,11 @@ def leaks_of_plans(file: Path) -> tuple[int, list[str]]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("marker", MARKERS.values(), ids=MARKERS)
-async def test_no_key_shows_its_stored_value_in_an_error(pyswarm, project: Path, marker: str) -> None:
-    await pyswarm("env", "set", "--stack=shop", f"STORED={marker}")
+@pytest.mark.parametrize(
+    "form", ["parts", "number", *(pytest.param(form, marks=pytest.mark.nightly) for form in ("word", "long", "large"))]
+)
+async def test_no_key_shows_its_stored_value_in_an_error(pyswarm, project: Path, form: str) -> None:
+    await pyswarm("env", "set", "--stack=shop", f"STORED={MARKERS[form]}")
     refused, leaks = await asyncio.to_thread(leaks_of_plans, project / "compose.yaml")
     assert refused > 100
     assert leaks == []

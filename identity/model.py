@@ -6,7 +6,7 @@ Import no large modules here: the relay process (ingress.relay) imports this mod
 from dataclasses import dataclass, field
 
 from core.errors import Unauthenticated
-from core.model import Role
+from core.model.states import Role
 
 MANAGER_NAME = "swarm-manager"
 WORKER_NAME = "swarm-worker"

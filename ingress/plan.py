@@ -9,7 +9,10 @@ from types import MappingProxyType
 from typing import Any, NamedTuple
 
 from core.errors import InvalidArgument
-from core.model import Backend, Binding, IngressNetwork, IngressState, PortError, Protocol, PublishedPort
+from core.model.ingress import Backend, IngressNetwork, IngressState, PublishedPort
+from core.model.spec import Binding
+from core.model.states import Protocol
+from core.model.status import PortError
 from core.settings.port_handover import STILL_BOUND, TAKEN_OVER, Takeover
 from ingress.control import parse_text
 

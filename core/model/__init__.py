@@ -4,7 +4,8 @@ The module `spec` has the requested state, and `status` the observed state. Each
 of its subject, and `objects` lists them all. Their times are nanoseconds since the epoch; 0 means none.
 
 `exports` has the names of this package. It is imported at the first use of one, because creating all dataclasses takes
-a quarter of a command's time. So code that commands load imports single modules, or uses `model.Name` inside functions.
+a quarter of a command's time. So code that commands, the relay or the gateway load imports single modules, or uses
+`model.Name` inside functions.
 """
 
 from typing import TYPE_CHECKING

@@ -3,8 +3,7 @@
 from collections.abc import Callable
 from random import random
 
-from core.model import DNSClient, DNSZone
-from core.model.dns import SEARCH_DOMAIN
+from core.model.dns import SEARCH_DOMAIN, DNSClient, DNSZone
 from ingress.dns.gateways import Errors, Gateways, Respond
 from ingress.dns.resolvers import HostServers
 from ingress.dns.table import DNSChange

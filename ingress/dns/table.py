@@ -8,7 +8,7 @@ from ipaddress import ip_address
 from typing import Any, NamedTuple
 
 from core.errors import InvalidArgument
-from core.model import DNSClient, DNSZone
+from core.model.dns import DNSClient, DNSZone
 from ingress.control import parse_text
 
 

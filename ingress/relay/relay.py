@@ -11,8 +11,8 @@ from typing import Protocol
 
 from core.clock import SECOND
 from core.errors import FailedPrecondition, InvalidArgument
-from core.model import Binding
-from core.model import Protocol as Transport
+from core.model.spec import Binding
+from core.model.states import Protocol as Transport
 from core.settings.proxy_protocol import DRAINED
 from core.transport import bulk
 from identity.model import PemBundle

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import TypeVar, cast
 
-from core.model import TeamSpec
+from core.model.teams import TeamSpec
 from core.settings.teams import Access, owns, stack_of
 from pyswarm.client.connection import ApiPath
 from pyswarm.common import api

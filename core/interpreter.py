@@ -15,6 +15,7 @@ _RELEASE_PERIOD = 30.0
 _MIN_CHANGE = 5_000
 _SMALL_HEAP = 1_500_000
 """Both count Python's memory blocks. The daemon's modules have about 500,000, which no collection visits."""
+_MANY_MODULES = 100
 
 
 def tune_interpreter() -> None:
@@ -40,10 +41,11 @@ async def release_memory() -> None:
     """Collect all garbage whenever the heap's size has changed, and return free memory to the system.
 
     A small cluster would need months to reach the threshold of a full collection. A large heap is left to that
-    threshold, because of the long pause.
+    threshold, because of the long pause. After many late imports, such as those of the manager, the objects are frozen
+    like those of the first imports.
     """
     malloc_trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
-    collected_at = 0
+    collected_at, frozen_modules = 0, len(sys.modules)
     while True:
         await asyncio.sleep(_RELEASE_PERIOD)
         blocks = sys.getallocatedblocks()
@@ -52,3 +54,6 @@ async def release_memory() -> None:
             collected_at = sys.getallocatedblocks()
             if malloc_trim is not None:
                 malloc_trim(0)
+        if len(sys.modules) > frozen_modules + _MANY_MODULES:
+            gc.freeze()
+            frozen_modules = len(sys.modules)

@@ -14,7 +14,7 @@ _THREAD = ThreadPoolExecutor(1, "imports")
 async def import_late(module: str) -> ModuleType:
     """Import a module in another thread, because an import on the event loop could delay heartbeats.
 
-    Raises Unavailable if the import fails, for example while an update replaces the files.
+    Raises Unavailable if the import fails.
     """
     try:
         return await asyncio.get_running_loop().run_in_executor(_THREAD, import_module, module)

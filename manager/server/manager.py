@@ -32,7 +32,6 @@ from manager.images.downloads import Downloader
 from manager.networks.attachment_service import AttachmentsServicer
 from manager.releases.controller import ReleaseSupervisor
 from manager.routing.certificates.acme.issuer import AcmeIssuer
-from manager.routing.certificates.acme.libraries import load_after_consent
 from manager.routing.certificates.internal import InternalIssuer
 from manager.routing.certificates.issuer import Issuer
 from manager.routing.certificates.issuing import IssuingLoop
@@ -141,7 +140,6 @@ class Manager:
         self._servers: list[grpc.aio.Server] = []
         self._leading: asyncio.Task[None] | None = None
         self._announcing: asyncio.Task[None] | None = None
-        self._loading_acme: asyncio.Task[None] | None = None
         self._led = asyncio.Event()
         self._watch_cluster(self._follow_settings)
         self.store.watch(self._follow_size)
@@ -230,8 +228,6 @@ class Manager:
         """
         await self._serve()
         await self._raft.start()
-        load = partial(load_after_consent, self.store)
-        self._loading_acme = asyncio.create_task(keep_running("the loading of ACME's libraries", load))
         if bootstrap is not None:
             await self._bootstrap(bootstrap)
         elif not self._raft.joined:
@@ -247,7 +243,6 @@ class Manager:
         """Stop this manager. Before a leader stops, it hands over its leadership."""
         self._unwatch()
         await _cancel(self._announcing)
-        await _cancel(self._loading_acme)
         await _cancel(self._leading)
         await self._raft.stop()
         await self.control.close()

@@ -2,7 +2,6 @@
 
 import asyncio
 import faulthandler
-import gc
 import grp
 import os
 import resource
@@ -19,6 +18,7 @@ from core.late_imports import import_late
 from core.linux.priority import protect_own_process
 from core.linux.systemd import reserve_daemon_memory
 from core.model import Gateway
+from core.module_copies import copy_modules, imported_packages
 from pyswarm.daemon.api.app import make_app, make_discovery_app
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.http.server import Server
@@ -28,7 +28,7 @@ from pyswarm.daemon.node.local import LocalNodeApi
 from pyswarm.daemon.node.task_sockets import SocketHolders
 from pyswarm.daemon.node_api import NotManager, SwarmLocked
 from pyswarm.daemon.systemd_takeover import open_state
-from worker.executor.factory import backend_module
+from pyswarm.daemon.versions import PYSWARM_VERSION
 from worker.executor.sockets import Kind
 
 __all__ = ["DaemonConfig", "run"]
@@ -37,30 +37,11 @@ _RESUME_WAIT = 10.0
 """The longest time in seconds for which the calls of tasks wait while the node's services start."""
 _RESUME_POLL = 0.05
 _GATEWAY_POLL = 1.0
-_LOAD_DELAY = 60.0
-"""In seconds."""
-_LATE_MODULES = (
-    "manager.server.manager",
-    "pyswarm.daemon.leader.backups",
-    "pyswarm.daemon.leader.notifications",
-    "pyswarm.daemon.leader.disk_alarm",
-    "pyswarm.daemon.usage_history.recorder",
-    "pyswarm.daemon.api.endpoints",
-    "pyswarm.daemon.access.process",
-    "pyswarm.daemon.api.audited_request",
-    "pyswarm.daemon.metrics.cluster",
-    "pyswarm.daemon.node.bootstrap",
-    "pyswarm.daemon.node.recovery",
-    "pyswarm.daemon.node.stored_backups",
-    "pyswarm.daemon.node.target_recovery",
-    "pyswarm.daemon.metrics.images",
-    "pyswarm.daemon.metrics.precautions",
-    "pyswarm.daemon.metrics.releases",
-    "pyswarm.daemon.metrics.routes",
-    "pyswarm.daemon.metrics.teams",
-    "pyswarm.daemon.metrics.volumes",
-    "pyswarm.daemon.metrics.workloads",
+_LATE_PACKAGES = (
+    *("manager", "raft", "pyswarm.common", "pyswarm.daemon", "cronsim", "jwt", "pysyncobj"),
+    *("acme", "certifi", "charset_normalizer", "dns", "josepy", "OpenSSL", "pyrfc3339", "requests", "urllib3"),
 )
+"""What a daemon can import after its start, besides the packages that it has begun with."""
 
 log = logs.logger("node")
 _MESSAGES_PER_TIMEOUT = 4
@@ -90,20 +71,10 @@ def _raise_file_limit() -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
 
-async def load_remaining_modules(delay: float, executor: str = "docker") -> None:
-    """After `delay` seconds, import the modules that this node has not needed yet.
-
-    Otherwise, the daemon could import them after an update of pyswarm's files, and mix modules of two versions
-    until its next restart. `manager.routing.certificates.acme.libraries` does the same for the large libraries of ACME.
-    """
-    await asyncio.sleep(delay)
-    native = ("pyswarm.daemon.native.late_endpoints",) if executor == "native" else ()
-    for module in (*_LATE_MODULES, backend_module(executor), *native):
-        try:
-            await import_late(module)
-        except Unavailable as error:
-            log.error("a part of the daemon is not available", reason=error.message)
-    gc.freeze()  # `tune_interpreter` did this for the modules that were loaded at the start
+def copy_late_modules() -> None:
+    """Copy the modules that this node has not needed yet, so that no update of the files mixes two versions."""
+    copy_modules({*imported_packages() - {"pyswarm"}, *_LATE_PACKAGES})
+    log.info("the daemon keeps its version until its next restart", version=PYSWARM_VERSION)
 
 
 async def _serve(config: DaemonConfig) -> None:
@@ -134,7 +105,7 @@ async def _serve(config: DaemonConfig) -> None:
             "the reservation of memory": lambda: asyncio.to_thread(reserve_daemon_memory),
             "the release of memory": release_memory,
             "the gateway": lambda: _run_gateway(node, config),
-            "the loading of modules": lambda: load_remaining_modules(_LOAD_DELAY, config.executor),
+            "the copying of modules": lambda: asyncio.to_thread(copy_late_modules),
         }
         tasks = [resuming, watchdog, asyncio.create_task(keep_all_running(parts))]
         await stop_requested.wait()

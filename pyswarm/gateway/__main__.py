@@ -8,6 +8,7 @@ import socket
 import sys
 
 from core.logs import configure
+from core.module_copies import copy_modules, imported_packages
 from pyswarm.common.gateway import GATEWAY_USER
 from pyswarm.gateway.server import Server, Settings
 
@@ -29,6 +30,11 @@ def _close_input() -> None:
     socket.socket(fileno=os.dup(0)).shutdown(socket.SHUT_RD)
 
 
+def copy_late_modules() -> None:
+    """Copy the modules that the gateway has not needed yet, so that no update of the files mixes two versions."""
+    copy_modules({*imported_packages() - {"pyswarm"}, "pyswarm.client.ssh", "cronsim"})
+
+
 def main() -> None:
     port = int(sys.argv[1])
     daemon_socket = sys.argv[2]
@@ -43,6 +49,7 @@ def main() -> None:
         reason = os.strerror(error.errno or 0)
         print(f"cannot listen on port {port} ({reason}): choose another with `pyswarm gateway enable --port`")
         sys.exit(1)
+    copy_late_modules()
     asyncio.run(_serve(listener, daemon_socket))
 
 

@@ -15,12 +15,11 @@ from tests.support.checkout import copy_checkout
 
 UV = (sys.executable, "-m", "uv", "--no-config")
 LOAD_DAEMON = """
-import asyncio, sys
-from pyswarm.daemon.main import load_remaining_modules
-asyncio.run(load_remaining_modules(0))
+import sys
+import manager.server.manager, pyswarm.daemon.api.endpoints, pyswarm.daemon.main
 print(*(sys.modules[name].__file__ for name in sys.argv[1:]), sep="\\n")
 """
-"""Loads the whole daemon. Prints the files of the packages, and an error for each module that does not load."""
+"""Loads the daemon of a manager, and prints the files of the packages."""
 
 
 @pytest.fixture(scope="module")

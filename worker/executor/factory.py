@@ -14,11 +14,6 @@ def open_backend(kind: str, settings: BackendSettings) -> Backend:
     return DockerBackend(settings)
 
 
-def backend_module(kind: str) -> str:
-    """Return the name of the module that `open_backend` imports."""
-    return f"worker.executor.{kind}.backend"
-
-
 async def try_engine(url: str) -> None:
     """Let an engine start a container. Raises FailedPrecondition if it fails, and Unavailable if it cannot try."""
     from worker.executor.docker.backend import start_trial_container

@@ -15,8 +15,8 @@ from tests.support.waiting import wait_for
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
 OF_THE_SESSION = {"worker.session.session:Session._write", "manager.dispatcher.servicer:_read"}
 """The functions whose tasks are replaced when a node reports a fault, because it registers again to do so."""
-FINITE = {"pyswarm.daemon.main:load_remaining_modules", "manager.streams.node_streams:_AbortableCall.read"}
-"""The functions whose tasks wait for long, but end: a minute after the daemon's start, and with a stream's message."""
+FINITE = {"manager.streams.node_streams:_AbortableCall.read"}
+"""The functions whose tasks wait for long, but end with a stream's message."""
 
 
 def deploy(cluster: Cluster, file: Path, version: str) -> None:

@@ -76,6 +76,8 @@ class Algorithm:
         self._due = inf
         """The time by which the next turn must begin, in seconds of pysyncobj's clock."""
         self._applied = 0
+        self._had_events = True
+        """Whether the last turn had events. The next one continues their work."""
 
     @property
     def guard(self) -> Guard:
@@ -220,6 +222,7 @@ class Algorithm:
             wait = self.idle_for()
             self._due = self._clock() + wait
         events = self._inbox.take(wait)
+        self._had_events = bool(events)
         if self._clock() - self._due > _LATE:
             self._resume()
         for event in events:
@@ -291,7 +294,7 @@ class Algorithm:
         self._out.add(*map(ev.Confirmed, self._reads.ready(self._core.raftLastApplied)))
 
     def idle_for(self) -> float:
-        """Return how long this member may wait for events, in seconds."""
+        """Return how long this member may wait for events, in seconds. The result can be infinite."""
         now = self._clock()
         if self._core.is_leader():
             alone = not self._peers.other_voters()
@@ -299,11 +302,23 @@ class Algorithm:
                 return _TRANSFER_POLL
             if self._may_write() or (alone and self._proposing.in_flight):
                 return 0.0
+            if self._may_rest():
+                return inf
             return max(0.0, self._core.heartbeat_due() - now) + _TICK_SLACK
         if self._elections.campaign:
             return 0.0
         due = min(self._core.election_deadline, self._voter_detector.due() / SECOND)
         return max(0.0, due - now) + _TICK_SLACK
+
+    def _may_rest(self) -> bool:
+        """Return whether this leader has nobody to send heartbeats to, and no work that a later turn must finish.
+
+        A turn waits for events before it rotates keys and reports its status. A rotation also retries after a time.
+        """
+        if self._had_events or self._peers.others() or self._state.keys.rotating:
+            return False
+        is_reported = self._status.is_leader and not self._status.unresponsive
+        return is_reported and self._applied == self._peers.last_index and self._reads.are_done
 
     def _handle(self, event: ev.Event) -> None:
         match event:

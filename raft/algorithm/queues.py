@@ -2,6 +2,7 @@
 
 import queue
 from contextlib import suppress
+from math import inf
 
 from raft.algorithm import events as ev
 from raft.messages import Append, AppendReply, Message
@@ -29,7 +30,7 @@ class Inbox:
         size = 0
         if wait > 0:
             with suppress(queue.Empty):
-                found.append(self._events.get(timeout=wait))
+                found.append(self._events.get(timeout=None if wait == inf else wait))
         while len(found) < _TURN_EVENTS and size < _TURN_BYTES and not self._events.empty():
             event = self._events.get_nowait()
             found.append(event)

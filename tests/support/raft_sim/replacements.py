@@ -1,6 +1,7 @@
 """Simulated replacements for the threads, sockets and gRPC calls of the Raft package."""
 
 import asyncio
+import math
 from collections.abc import AsyncIterator, Callable
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any
@@ -96,7 +97,8 @@ class SimulatedThread:
             wait = self.algorithm.idle_for()
         if self._next is not None:
             self._next.cancel()
-        self._next = self._loop.call_at(self._busy_until + max(wait, 0.001), self.wake)
+        if wait < math.inf:
+            self._next = self._loop.call_at(self._busy_until + max(wait, 0.001), self.wake)
 
     def _turns(self) -> float:
         """Run the algorithm's next turns. Return how long the member may then wait for events, in seconds."""

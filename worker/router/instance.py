@@ -83,9 +83,8 @@ class Instance:
         for process in self.processes:
             process.avoidance.unusable = unusable
             try:
-                connections = await process.read_info()
-                increases += await process.read_traffic()
-                increases += await process.read_held()
+                connections, counted = await process.read_counters()
+                increases += counted
                 samples += await process.read_samples()
                 if process.is_stopping and not connections:
                     process.close()

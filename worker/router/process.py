@@ -19,6 +19,8 @@ from worker.router.sampling import Sampler
 TIMEOUT = 30.0
 """Seconds for the responses to one call."""
 _PROMPT = b"\n> "
+_INFO, _BACKENDS = "show info", "show stat -1 2 -1"
+_INFO_LINE = re.compile(r"^(Pid|Stopping|Version|CumReq|CurrConns): (.*)$", re.MULTILINE)
 _LONGEST_ERROR = 300
 _LISTING_PERIOD = 1.0
 """The least seconds between two lists of all open requests, which can be long."""
@@ -45,7 +47,7 @@ class Process:
         self.is_stopping = False
         self.is_closed = False
         self.can_hold = True
-        """False once `read_held` has found that HAProxy lacks Lua."""
+        """False once `read_counters` has found that HAProxy lacks Lua."""
         self._misses_failures = True
         self._user_lists: Mapping[str, Mapping[str, str]] = {}
         """Those of the worker's configuration. No command changes them."""
@@ -71,8 +73,8 @@ class Process:
         """Connect to the newest worker."""
         process = cls(*await folder.connect(task_folder / config.WORKER_SOCKET))
         try:
-            await process.ask("prompt")
-            await process.read_info()
+            _, info = await process._ask_each("prompt", _INFO)
+            process._take_info(info)
         except BaseException:
             process.close()
             raise
@@ -83,7 +85,13 @@ class Process:
         self._writer.close()
 
     async def ask(self, *commands: str) -> str:
-        """Return the joined responses. Each command gets its own line, because HAProxy 3.2 prompts once for a line."""
+        """Return the joined responses."""
+        joined = "\n".join(await self._ask_each(*commands))
+        # Before 3.2, HAProxy prompts for each line of a payload.
+        return re.sub(r"^(\+ )+", "", joined, flags=re.M).strip()
+
+    async def _ask_each(self, *commands: str) -> list[str]:
+        """Return the responses. Each command gets its own line, because HAProxy 3.2 prompts once for a line."""
         if self._writer.is_closing():  # uvloop would raise RuntimeError
             self.close()
             raise ConnectionError("the connection to HAProxy is closed")
@@ -94,12 +102,14 @@ class Process:
         except (OSError, EOFError, asyncio.LimitOverrunError) as error:
             self.close()  # a late response would be taken for that of the next command
             raise ConnectionError("HAProxy does not respond") from error
-        # Before 3.2, HAProxy prompts for each line of a payload.
-        return re.sub(r"^(\+ )+", "", b"\n".join(responses).decode(errors="replace"), flags=re.M).strip()
+        return [response.decode(errors="replace") for response in responses]
 
     async def read_info(self) -> int:
         """Update `pid` and `is_stopping`, and return the number of client connections."""
-        info = dict(re.findall(r"^(\w+): (.*)$", await self.ask("show info"), re.M))
+        return self._take_info(await self.ask(_INFO))
+
+    def _take_info(self, response: str) -> int:
+        info = dict(_INFO_LINE.findall(response))
         self.pid, self.is_stopping = info.get("Pid", ""), info.get("Stopping") == "1"
         self._misses_failures = info.get("Version", "").startswith("2.")
         self._ages.note(int(info.get("CumReq", "")), time.monotonic())
@@ -152,9 +162,20 @@ class Process:
                 return _one_line(response.replace(path, "PEM"))
         return ""
 
-    async def read_traffic(self) -> list[RouteTraffic]:
+    async def read_counters(self) -> tuple[int, list[RouteTraffic]]:
+        """Do the same as `read_info`, and also return the increases since the last call.
+
+        An idle router needs only one exchange for this, because each one wakes both processes.
+        """
+        # Without a layout, the configuration may be that of an earlier version.
+        holds = [holding.COMMAND] if self.layout is not None and self.can_hold else []
+        info, backends, *held = map(str.strip, await self._ask_each(_INFO, _BACKENDS, *holds))
+        connections = self._take_info(info)
+        increases = await self._read_traffic(counters.activity(backends))
+        return connections, increases + (self._take_held(*held) if held else [])
+
+    async def _read_traffic(self, activity: Mapping[str, tuple[str, ...]]) -> list[RouteTraffic]:
         """Return the increases since the last call. Read only the active backends, and avoid their outliers."""
-        activity = counters.activity(await self.ask("show stat -1 2 -1"))
         changed = (id_ for id_, figures in activity.items() if figures != self._activity.get(id_))
         increases = []
         active = set()
@@ -168,11 +189,9 @@ class Process:
         await self._avoid_outliers(active)
         return increases
 
-    async def read_held(self) -> list[RouteTraffic]:
+    def _take_held(self, response: str) -> list[RouteTraffic]:
         """Return how many requests each route has begun to hold, and has given up, since the last call."""
-        if self.layout is None or not self.can_hold:  # the configuration may be that of an earlier version
-            return []
-        counts = holding.counts_of(await self.ask(holding.COMMAND))
+        counts = holding.counts_of(response)
         self.can_hold = counts is not None
         return [
             RouteTraffic(*self._routes[number], held=held, hold_failures=failures)
@@ -180,7 +199,7 @@ class Process:
         ]
 
     async def read_samples(self) -> list[RouteSample]:
-        """Return the sampled requests that have begun or changed since the last call. Call `read_traffic` first."""
+        """Return the sampled requests that have begun or changed since the last call. Call `read_counters` first."""
         if self._activity == self._sampled_activity and not any(row.in_flight for row in self._rows.values()):
             return []
         self._sampled_activity = self._activity
@@ -194,8 +213,10 @@ class Process:
         return [RouteSample(*self._routes[number], tuple(requests)) for number, requests in found.items()]
 
     async def _avoid_outliers(self, active: Collection[int]) -> None:
-        if self.layout is not None:
-            await self.ask(*self.avoidance.commands(self.layout, self._rows, active, time.monotonic()))
+        if self.layout is None:
+            return
+        if commands := self.avoidance.commands(self.layout, self._rows, active, time.monotonic()):
+            await self.ask(*commands)
 
     async def end_streams(self, task_ids: Collection[str]) -> None:
         """End some of the tasks' endless streams. Further calls end the others."""

@@ -51,7 +51,7 @@ from worker.session.standby import Standbys
 from worker.streams import StreamServer
 from worker.tasks.fetches import FetchWatch
 from worker.tasks.pools import PoolWatch
-from worker.tasks.reporter import Reporter
+from worker.tasks.reporter import Reporter, do_nothing
 from worker.tasks.task_manager import TaskManager
 from worker.tasks.worker import Worker
 from worker.volumes import Volumes
@@ -66,8 +66,8 @@ class Agent:
 
     `data_path_addr` is the node's address for VXLAN packets, or empty if there is no separate address.
     `errors` returns NodeDescription.daemon_errors, `reports` further NodeDescription.reports, and `shortages` and
-    `overloads` measure the fields with these names. `on_info` is called on the event loop. `first_standby_check`
-    multiplies the time until the first standby sessions are opened.
+    `overloads` measure the fields with these names. `on_info` is called on the event loop, and `on_clone` once
+    `is_clone` is true. `first_standby_check` multiplies the time until the first standby sessions are opened.
     """
 
     def __init__(
@@ -81,6 +81,7 @@ class Agent:
         clock: Clock,
         rng: Random,
         on_info: Callable[[pb.SessionInfo], None],
+        on_clone: Callable[[], None] = do_nothing,
         steady_clock: SteadyClock | None = None,
         held: Callable[[], pb.HeldCertificate] = pb.HeldCertificate,
         addr: str = "",
@@ -131,7 +132,7 @@ class Agent:
         self._networks.on_applied = self._pools.networks_changed.set
         self._fetches = FetchWatch(self._worker.tasks, images) if images is not None else None
         self.describe_again = self._node.check_now
-        self._keeper = SessionKeeper(self._managers, rng, self._hold_session, timeout_factor)
+        self._keeper = SessionKeeper(self._managers, rng, self._hold_session, timeout_factor, on_clone)
         self._standbys = Standbys(connect, self._registration, self._keeper.switch_to, rng, first_standby_check)
         self._keeping: asyncio.Task[None] | None = None
         self._session: Session | None = None

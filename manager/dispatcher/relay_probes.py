@@ -7,6 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
+from core.changes import Changes
 from core.errors import Unavailable
 from core.model import Node
 from core.transport.relay_port import relay_responds
@@ -32,15 +33,16 @@ class RelayProbes:
         self._probe = probe
         self._misses: Counter[str] = Counter()
 
-    async def run(self) -> None:
-        while True:
-            await asyncio.sleep(PERIOD)
-            await self.probe_all()
+    async def run(self, changes: Changes) -> None:
+        """Run until cancelled. `changes` are those of the store."""
+        await changes.repeat(self.probe_all, PERIOD)
 
-    async def probe_all(self) -> None:
+    async def probe_all(self) -> bool:
+        """Probe the nodes that need it, and return whether there are any."""
         nodes = [node for node in self._store.nodes() if may_extend_grace(self._store, node)]
         self._misses = Counter({node.id: self._misses[node.id] for node in nodes})
         await asyncio.gather(*map(self._check, nodes))
+        return bool(nodes)
 
     async def _check(self, node: Node) -> None:
         responds = await self._probe(node.id, node.status.addr)

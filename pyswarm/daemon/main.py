@@ -125,13 +125,15 @@ async def _serve(config: DaemonConfig) -> None:
 
 async def _run_gateway(node: LocalNodeApi, config: DaemonConfig) -> None:
     """Run the gateway whenever this node is a manager of a cluster that has enabled it."""
-    while True:
+
+    async def serve() -> None:
         if (view := node.view()) is not None and view.all(Gateway):
             await import_late("pyswarm.daemon.access.process")
             from pyswarm.daemon.access.process import serve_users
 
-            await serve_users(node, config.socket.absolute().with_name(f"{config.socket.name}.gateway"))
-        await asyncio.sleep(_GATEWAY_POLL)
+            await serve_users(node, node.changes, config.socket.absolute().with_name(f"{config.socket.name}.gateway"))
+
+    await node.changes.repeat(serve, _GATEWAY_POLL)
 
 
 def _native_server(config: DaemonConfig, node: LocalNodeApi) -> Server | None:

@@ -22,6 +22,7 @@ from core.timing import AgentTiming, Timeouts
 from core.units import format_duration
 from worker.session.managers import ManagerList
 from worker.session.session import is_cancelled
+from worker.tasks.reporter import do_nothing
 
 LONGEST_PAUSE = 2.0
 """Longest pause in seconds between two attempts. It is short, because a new leader marks missing nodes as down after
@@ -41,7 +42,15 @@ Returns if this node ended the session. Otherwise, raises a PyswarmError."""
 class SessionKeeper:
     """Tries the managers until one accepts a session, and starts again when that session ends."""
 
-    def __init__(self, managers: ManagerList, rng: Random, hold: Hold, timeout_factor: int = 1) -> None:
+    def __init__(
+        self,
+        managers: ManagerList,
+        rng: Random,
+        hold: Hold,
+        timeout_factor: int = 1,
+        on_clone: Callable[[], None] = do_nothing,
+    ) -> None:
+        self._on_clone = on_clone
         self._managers = managers
         self._rng = rng
         self._backoff = Backoff(rng, limit=LONGEST_PAUSE)
@@ -154,6 +163,7 @@ class SessionKeeper:
                 self.removal = error.message
             if isinstance(error, AlreadyExists):
                 self.is_clone = True
+                self._on_clone()
             duration = now() - started_at
             if self._welcomed:
                 doubled = min(2 * self._backoff_factor, self.timing.max_backoff_factor)

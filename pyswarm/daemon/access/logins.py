@@ -57,6 +57,7 @@ class Sessions:
         self._sessions: dict[asyncio.Transport, _Session] = {}
         self._losses: dict[str, _Loss] = {}
         """The keys are the digests of tokens."""
+        self._is_used = asyncio.Event()
 
     def caller_of(self, request: web.Request) -> Caller | None:
         """Return the user of the request's connection, if any. Raises Unauthenticated if its token has ended."""
@@ -71,6 +72,7 @@ class Sessions:
     def bind(self, request: web.Request, caller: Caller) -> None:
         if request.transport is not None:
             self._sessions[request.transport] = _Session(caller, request.path.endswith("/pyswarm/watch"))
+            self._is_used.set()
 
     def unbind(self, request: web.Request) -> None:
         """Let the connection end after the response to this request."""
@@ -87,6 +89,10 @@ class Sessions:
         """Close the connections of ended tokens and reduced rights, until cancelled. This also ends their streams."""
         unconfirmed = 0.0
         while True:
+            if not self._sessions and not self._losses:
+                self._is_used.clear()
+                await self._is_used.wait()
+                unconfirmed = 0.0
             start = monotonic()
             await asyncio.sleep(CHECK_SECONDS)
             with suppress(PyswarmError, TimeoutError):

@@ -5,10 +5,12 @@ import json
 import os
 import socket
 import sys
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from time import time_ns
 
+from core.changes import Changes
 from core.clock import SECOND
 from core.errors import FailedPrecondition
 from core.model import Certificate, GatewaySpec
@@ -22,7 +24,10 @@ from pyswarm.daemon.http.server import Server
 from pyswarm.daemon.node_api import NodeApi
 from worker.programs import Program, started
 
-_POLL_SECONDS = 0.5
+_PAUSE_SECONDS = 0.5
+"""The least time between two readings of the settings."""
+_CLOCK_SECONDS = 5.0
+"""The longest time between them. After a step of the clock, the certificate may not be valid."""
 _RENEWAL = 24 * 3600 * SECOND
 _COMMAND = (sys.executable, "-P", "-m", "pyswarm.gateway")
 
@@ -35,10 +40,10 @@ class _Settings:
     """The key and the certificate for browsers; empty until they are issued."""
 
 
-async def serve_users(node: NodeApi, path: Path) -> None:
+async def serve_users(node: NodeApi, changes: Changes, path: Path) -> None:
     """Run the gateway, with a socket at the absolute `path`, until it is disabled or gets another port.
 
-    Raises FailedPrecondition if the process ends.
+    `changes` are those of the node's view. Raises FailedPrecondition if the process ends.
     """
     settings = _read_settings(node)
     if settings is None:
@@ -53,7 +58,7 @@ async def serve_users(node: NodeApi, path: Path) -> None:
         command = (*_COMMAND, str(settings.spec.port), path)
         async with started(command, grace=1, environment=_environment(), stdin=theirs.fileno()) as program:
             ending = asyncio.create_task(_relay_log(program))
-            await _send_settings(node, settings.spec.port, ours, ending)
+            await _send_settings(node, changes, settings.spec.port, ours, ending)
             if ending.done():
                 raise FailedPrecondition(ending.result() or "its process has ended")
             ending.cancel()
@@ -64,11 +69,15 @@ async def serve_users(node: NodeApi, path: Path) -> None:
         await server.stop()
 
 
-async def _send_settings(node: NodeApi, port: int, channel: socket.socket, ending: "asyncio.Task[str]") -> None:
+async def _send_settings(
+    node: NodeApi, changes: Changes, port: int, channel: socket.socket, ending: "asyncio.Task[str]"
+) -> None:
     """Send a line with the settings at each change, and a new certificate each day."""
     channel.setblocking(False)
     sent = None
+    ending.add_done_callback(lambda _: changes.notify())
     while not ending.done():
+        seen = changes.count
         settings = _read_settings(node)
         if settings is None or settings.spec.port != port:
             return
@@ -77,7 +86,10 @@ async def _send_settings(node: NodeApi, port: int, channel: socket.socket, endin
         if state != sent:
             await asyncio.get_running_loop().sock_sendall(channel, _settings_line(settings))
             sent = state
-        await asyncio.wait([ending], timeout=_POLL_SECONDS)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_CLOCK_SECONDS):
+                await changes.wait(seen)
+            await asyncio.wait([ending], timeout=_PAUSE_SECONDS)
 
 
 def _settings_line(settings: _Settings) -> bytes:

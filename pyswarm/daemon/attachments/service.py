@@ -77,6 +77,7 @@ class NodeAttachments:
         self._managers = managers
         self._networks = networks
         self._containers = EngineContainers(engine)
+        self._has_engine = engine is not None
         self._expected = expected
         self._pending: Counter[str] = Counter()
         """The ids of attachments and containers that are being connected. Their addresses stay reserved."""
@@ -93,7 +94,8 @@ class NodeAttachments:
     async def run(self) -> None:
         """Report changes of the attached containers until cancelled."""
         async with asyncio.TaskGroup() as group:
-            group.create_task(self._follow_events())
+            if self._has_engine:
+                group.create_task(self._follow_events())
             group.create_task(self._report_changes())
 
     async def find_network(self, ref: str) -> Network:

@@ -9,6 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+from core.changes import Changes
 from core.docker.image_cache import is_replaceable
 from core.docker.images import engine_name, reference_of
 from core.errors import PyswarmError
@@ -50,11 +51,21 @@ class TargetRuns:
         self._node_id = node_id
         self._folders = folders
 
-    async def back_up(self) -> None:
-        await _repeat(self._back_up_if_due)
+    async def back_up(self, changes: Changes) -> None:
+        await self._repeat(self._back_up_if_due, changes)
 
-    async def check(self) -> None:
-        await _repeat(self._check_due_targets)
+    async def check(self, changes: Changes) -> None:
+        await self._repeat(self._check_due_targets, changes)
+
+    async def _repeat(self, step: Callable[[], Awaitable[None]], changes: Changes) -> None:
+        """Repeat `step` while the cluster has a backup target. `changes` are those of the store."""
+
+        async def attempt() -> bool:
+            with suppress(*WITHOUT_QUORUM):
+                await step()
+            return any(self._store.all(BackupTarget))
+
+        await changes.repeat(attempt, _POLL_SECONDS)
 
     async def _back_up_if_due(self) -> None:
         if (planned := targets.cluster_plan(self._store)) is None:
@@ -181,10 +192,3 @@ class TargetRuns:
                 tx.update(change(present))
 
         await self._manager.replicator.update(update)
-
-
-async def _repeat(step: Callable[[], Awaitable[None]]) -> None:
-    while True:
-        with suppress(*WITHOUT_QUORUM):
-            await step()
-        await asyncio.sleep(_POLL_SECONDS)

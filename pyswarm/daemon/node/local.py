@@ -13,6 +13,7 @@ from itertools import count
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from core.changes import Changes
 from core.errors import LEAVE_DELETES, FailedPrecondition, InvalidArgument, PyswarmError, Unavailable
 from core.faults import describe
 from core.late_imports import import_late
@@ -60,6 +61,7 @@ from pyswarm.daemon.node_api import (
     SwarmLocked,
 )
 from worker.executor.backend import Backend
+from worker.network.events import on_routing_change
 from worker.network.state import KnownNetwork
 from worker.usage.meter import Meter
 
@@ -73,10 +75,11 @@ if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
 _RESUME_RETRY = 5.0
 _QUIET_ATTEMPTS = 3
 """The number of failed starts that are not reported to the managers. A report makes them replace the node's tasks."""
-_ADDRESS_SECONDS = 5.0
-"""Seconds between checks of the machine's addresses. A new address is used after two checks in a row have found it."""
-_CONFIRM_SECONDS = 2.0
-"""Seconds until the second check. With the default heartbeat, the node can be down ten seconds after the change."""
+_ADDRESS_SECONDS = 2.0
+"""Seconds from a change of the machine's network to the check of its addresses, and between two checks. A new address
+is used after two checks in a row have found it. With the default heartbeat, the node can be down after ten seconds."""
+_RECHECK_SECONDS = 60.0
+"""The longest wait for such a change. No event tells that a manager's host name has a new address."""
 _CLONE_SECONDS = 2.0
 _RECONNECT_SECONDS = 10.0
 _NO_LEADER_YET = (
@@ -100,6 +103,9 @@ class LocalNodeApi:
         self._config = config
         self._state = state
         self._member: Member | None = None
+        self.changes = Changes()
+        """Those of the node's membership, and of its Member."""
+        self._address_check_due = asyncio.Event()
         self._guard = CloneGuard(config, state)
         self._error = ""
         self._pending = False
@@ -224,29 +230,40 @@ class LocalNodeApi:
         """
         seen: NodeAddresses | None = None
         while True:
-            await asyncio.sleep(_ADDRESS_SECONDS if seen is None else _CONFIRM_SECONDS)
-            async with self._change_lock:
-                before, now = seen, await self._new_addresses()
-                seen = now
-                if self._member is None or now is None or now != before:
-                    continue
-                log.warning("this node's address has changed", before=str(self._member.addresses), now=str(now))
-                self._error = f"this node has the new address {now}; it is connecting to the cluster again"
-                await self._stop_member()
-            await self.resume()
+            await asyncio.sleep(_ADDRESS_SECONDS)
+            self._address_check_due.clear()
+            with on_routing_change(self._address_check_due.set):
+                seen = await self._check_address(seen)
+                if seen is None:
+                    with suppress(TimeoutError):
+                        async with asyncio.timeout(_RECHECK_SECONDS):
+                            await self._address_check_due.wait()
+
+    async def _check_address(self, before: NodeAddresses | None) -> NodeAddresses | None:
+        """Return this node's addresses if one has changed. Reconnect if the last check has found the same `before`."""
+        async with self._change_lock:
+            now = await self._new_addresses()
+            if self._member is None or now is None or now != before:
+                return now
+            log.warning("this node's address has changed", before=str(self._member.addresses), now=str(now))
+            self._error = f"this node has the new address {now}; it is connecting to the cluster again"
+            await self._stop_member()
+        await self.resume()
+        return now
 
     async def stop_if_cloned(self) -> None:
         """Stop all of the node whenever the leader refuses its session as that of a clone. Run until cancelled."""
-        while True:
-            await asyncio.sleep(_CLONE_SECONDS)
-            async with self._change_lock:
-                if self._member is None or not self._member.is_clone:
-                    continue
-                self._error = CLONE
-                log.error("this node stops", reason=CLONE)
-                await self._stop_member()
-                await self._guard.shut_out()
-            await self.resume()
+        await self.changes.repeat(self._stop_clone, _CLONE_SECONDS)
+
+    async def _stop_clone(self) -> None:
+        async with self._change_lock:
+            if self._member is None or not self._member.is_clone:
+                return
+            self._error = CLONE
+            log.error("this node stops", reason=CLONE)
+            await self._stop_member()
+            await self._guard.shut_out()
+        await self.resume()
 
     async def _new_addresses(self) -> NodeAddresses | None:
         """Return this node's addresses if one has changed; else None. Report an address that is lost."""
@@ -366,7 +383,7 @@ class LocalNodeApi:
                 if not force and (images := self._member.images.last_copies()):
                     raise Unavailable(last_copies_warning(images))
                 await self._member.leave()
-                self._member = None
+                self._set_member(None)
             else:
                 await take_down(self._config, self._state)
             was_clone = self._guard.is_clone
@@ -530,19 +547,25 @@ class LocalNodeApi:
     def _disk_failed(self, error: OSError) -> Unavailable:
         return Unavailable(f"{error}: make space on the disk that holds {self._state.path}, or repair the disk")
 
+    def _set_member(self, member: Member | None) -> None:
+        self._member = member
+        self._address_check_due.set()
+        self.changes.notify()
+
     async def _stop_member(self) -> None:
         if self._member is not None:
             self._unlock_key = self._member.keychain.unlock_key
             await self._member.stop()
-            self._member = None
+            self._set_member(None)
 
     async def _start(self, member: Member, starting: Awaitable[None]) -> None:
         self._guard.accept()
-        self._member = member
+        member.changes.listeners.append(self.changes.notify)
+        self._set_member(member)
         try:
             await starting
         except BaseException:
-            self._member = None
+            self._set_member(None)
             await member.stop()
             raise
 

@@ -11,6 +11,7 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from core.backoff import Backoff
+from core.changes import Changes
 from core.clock import SteadyClock, WallClock
 from core.errors import PyswarmError, Unavailable
 from core.faults import Faults, Part, keep_running
@@ -87,6 +88,8 @@ class Member:
         self.addresses = node_addresses(config, state, membership)
         self._address_problems: tuple[NodeReport, ...] = ()
         self._given_managers = membership.managers
+        self.changes = Changes()
+        """Those of `manager`, of its store, and of `is_clone`."""
         self._faults = Faults()
         self._reported_managers: tuple[ManagerPeer, ...] = ()
         self._config = config
@@ -170,6 +173,7 @@ class Member:
             version=PYSWARM_VERSION,
             machine_id=this_machine(self._state.machine).id,
             timeout_factor=self._credentials.timeout_factor,
+            on_clone=self.changes.notify,
         )
 
     def _hang_checks(self) -> list[Check]:
@@ -211,6 +215,7 @@ class Member:
             self._state.wipe_raft,
             self._spawn,
             bootstrap,
+            self.changes.notify,
         )
 
     @property
@@ -439,7 +444,7 @@ class Member:
         async def probe_relays() -> None:
             from manager.dispatcher import RelayProbes  # the manager has loaded it
 
-            await RelayProbes(manager.store, manager.replicator).run()
+            await RelayProbes(manager.store, manager.replicator).run(self.changes)
 
         async def run_on_targets(is_check: bool) -> None:
             await import_late("pyswarm.daemon.leader.backups")
@@ -447,7 +452,7 @@ class Member:
 
             folders = BackupFolders(self._state.cluster_backup, self._config.socket.parent, self._state.restic_cache)
             runs = TargetRuns(manager, self.images, self.identity.node_id, folders)
-            await (runs.check() if is_check else runs.back_up())
+            await (runs.check(self.changes) if is_check else runs.back_up(self.changes))
 
         return {
             "the sending of messages": send_messages,

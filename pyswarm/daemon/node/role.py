@@ -40,9 +40,11 @@ class ManagerRole:
         wipe: Callable[[], None],
         spawn: Callable[[str, Part], None],
         bootstrap: Bootstrap | None,
+        on_change: Callable[[], None],
     ) -> None:
         """The argument of `new_manager` is true for a new cluster. `lock` applies the autolock setting until cancelled.
-        `wipe` deletes a former manager's Raft log. `spawn` keeps a part running until the node's services stop."""
+        `wipe` deletes a former manager's Raft log. `spawn` keeps a part running until the node's services stop.
+        `on_change` is called after each change of `manager` and of its store."""
         self.manager: Manager | None = None
         self.problem = ""
         """Why the manager cannot run, as a message for the user."""
@@ -54,6 +56,7 @@ class ManagerRole:
         self._wipe = wipe
         self._spawn = spawn
         self._bootstrap = bootstrap
+        self._on_change = on_change
         self._starting: Manager | None = None
         self._check_due = asyncio.Event()
         self._attempted = asyncio.Event()
@@ -81,6 +84,8 @@ class ManagerRole:
         finally:
             self._starting = None
         self.manager = manager
+        manager.store.watch(lambda _: self._on_change())
+        self._on_change()
         self._spawn("the watch of the manager", lambda: self._watch(manager))
         self._bootstrap = None  # after a demotion and a new promotion, the node must join this cluster
         self._agent.set_managers([self._address, *self._agent.managers])
@@ -153,6 +158,7 @@ class ManagerRole:
     async def _stop_manager(self) -> None:
         manager, self.manager = self.manager, None
         if manager is not None:
+            self._on_change()
             self._ending = asyncio.create_task(manager.stop())
         await self._wait_for_previous()
 

@@ -48,11 +48,14 @@ class LocalNode:
         self.api: LocalNodeApi
         self._state: StateDir | None = None
 
+    @property
+    def config(self) -> DaemonConfig:
+        return DaemonConfig(self.folder, self.folder / "socket", "unix:///none", self.addr, "", "human", "info")
+
     def start(self) -> None:
         """Start the daemon. Call `api.resume` to continue from the state on disk."""
         self._state = StateDir(self.folder)
-        config = DaemonConfig(self.folder, self.folder / "socket", "unix:///none", self.addr, "", "human", "info")
-        self.api = LocalNodeApi(config, self._state)
+        self.api = LocalNodeApi(self.config, self._state)
 
     async def stop(self) -> None:
         if self._state is not None:

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from core.changes import Changes
 from core.errors import FailedPrecondition, PermissionDenied, PyswarmError, Unavailable
 from core.host_port import HostPort
 from core.model import Role
@@ -38,6 +39,7 @@ class FakeMember:
         self.join_progress = ""
         self.connected = True
         self.is_clone = False
+        self.changes = Changes()
         self.data_path = None
         self.manager = SimpleNamespace(members=range(managers), control="control") if managers else None
         self.calls: list[str] = []

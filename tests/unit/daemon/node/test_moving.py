@@ -27,7 +27,7 @@ def interfaces(nodes: list[LocalNode], monkeypatch: pytest.MonkeyPatch) -> Inter
     made = {f"eth{number}": [node.addr.partition(":")[0]] for number, node in enumerate(nodes)}
     monkeypatch.setattr(addresses, "interface_addresses", lambda: dict(made))
     monkeypatch.setattr(local, "_ADDRESS_SECONDS", 0.1)
-    monkeypatch.setattr(local, "_CONFIRM_SECONDS", 0.1)
+    monkeypatch.setattr(local, "_RECHECK_SECONDS", 0.1)  # the kernel reports no change of these interfaces
     return made
 
 

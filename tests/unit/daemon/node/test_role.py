@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from core.model import Role
+from manager.state.store import Store
 from pyswarm.daemon.node.role import ManagerRole
 from tests.support.waiting import eventually
 
@@ -37,6 +38,7 @@ class FakeManager:
 
     def __init__(self, folder: Folder) -> None:
         self.failure: asyncio.Future[str] = asyncio.get_running_loop().create_future()
+        self.store = Store()
         self._folder = folder
         folder.open.add(self)
         folder.most_open = max(folder.most_open, len(folder.open))
@@ -76,7 +78,15 @@ async def role(folder: Folder, identity: SimpleNamespace):
     agent = SimpleNamespace(managers=(), set_managers=lambda addrs: None)
     credentials = SimpleNamespace(identity=identity)
     made = ManagerRole(
-        credentials, agent, "here:2377", lambda bootstrap: FakeManager(folder), do_not_lock, folder.wipe, spawn, None
+        credentials,
+        agent,
+        "here:2377",
+        lambda bootstrap: FakeManager(folder),
+        do_not_lock,
+        folder.wipe,
+        spawn,
+        None,
+        lambda: None,
     )
     made.certificate_changed()
     spawn("the role", made.follow)

@@ -85,6 +85,7 @@ def fingerprint(certificate: x509.Certificate) -> str:
 
 
 @lru_cache(maxsize=16)
+@lru_cache(maxsize=_REMEMBERED)
 def root_fingerprint(pem: bytes) -> str:
     """Return the fingerprint of the certificate in `pem`."""
     return fingerprint(load_certificate(pem))

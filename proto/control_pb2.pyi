@@ -1147,8 +1147,11 @@ class LogsRequest(_message.Message):
     TASK_REFS_FIELD_NUMBER: _builtins.int
     OPTIONS_FIELD_NUMBER: _builtins.int
     ACCEPTS_BATCHES_FIELD_NUMBER: _builtins.int
+    ACCEPTS_BLOCKS_FIELD_NUMBER: _builtins.int
     accepts_batches: _builtins.bool
     """whether the caller reads LogLine.following"""
+    accepts_blocks: _builtins.bool
+    """whether the caller reads LogLine.block"""
     @_builtins.property
     def service_refs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -1162,10 +1165,11 @@ class LogsRequest(_message.Message):
         task_refs: _abc.Iterable[_builtins.str] | None = ...,
         options: _dispatcher_pb2.LogOptions | None = ...,
         accepts_batches: _builtins.bool = ...,
+        accepts_blocks: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_batches", b"accepts_batches", "options", b"options", "service_refs", b"service_refs", "task_refs", b"task_refs"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_batches", b"accepts_batches", "accepts_blocks", b"accepts_blocks", "options", b"options", "service_refs", b"service_refs", "task_refs", b"task_refs"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1267,8 +1267,11 @@ class LogSubscription(_message.Message):
     TASK_IDS_FIELD_NUMBER: _builtins.int
     OPTIONS_FIELD_NUMBER: _builtins.int
     CLOSE_FIELD_NUMBER: _builtins.int
+    ACCEPTS_BLOCKS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     close: _builtins.bool
+    accepts_blocks: _builtins.bool
+    """whether the leader reads PublishLogsRequest.block"""
     @_builtins.property
     def task_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """added to the tasks of the subscription"""
@@ -1282,10 +1285,11 @@ class LogSubscription(_message.Message):
         task_ids: _abc.Iterable[_builtins.str] | None = ...,
         options: Global___LogOptions | None = ...,
         close: _builtins.bool = ...,
+        accepts_blocks: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["close", b"close", "id", b"id", "options", b"options", "task_ids", b"task_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_blocks", b"accepts_blocks", "close", b"close", "id", b"id", "options", b"options", "task_ids", b"task_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1303,6 +1307,7 @@ class LogLine(_message.Message):
     DATA_FIELD_NUMBER: _builtins.int
     DETAILS_FIELD_NUMBER: _builtins.int
     FOLLOWING_FIELD_NUMBER: _builtins.int
+    BLOCK_FIELD_NUMBER: _builtins.int
     service_id: _builtins.str
     node_id: _builtins.str
     task_id: _builtins.str
@@ -1315,6 +1320,10 @@ class LogLine(_message.Message):
     def following(self) -> _containers.RepeatedCompositeFieldContainer[Global___LogLine]:
         """only between managers: the other lines of a batch"""
 
+    @_builtins.property
+    def block(self) -> Global___LogBlock:
+        """only between managers: replaces all other fields"""
+
     def __init__(
         self,
         *,
@@ -1326,14 +1335,80 @@ class LogLine(_message.Message):
         data: _builtins.bytes = ...,
         details: _builtins.str = ...,
         following: _abc.Iterable[Global___LogLine] | None = ...,
+        block: Global___LogBlock | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["block", b"block"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "details", b"details", "following", b"following", "node_id", b"node_id", "service_id", b"service_id", "stderr", b"stderr", "task_id", b"task_id", "timestamp", b"timestamp"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["block", b"block", "data", b"data", "details", b"details", "following", b"following", "node_id", b"node_id", "service_id", b"service_id", "stderr", b"stderr", "task_id", b"task_id", "timestamp", b"timestamp"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___LogLine: _TypeAlias = LogLine  # noqa: Y015
+
+@_typing.final
+class LogSource(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERVICE_ID_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    TASK_ID_FIELD_NUMBER: _builtins.int
+    STDERR_FIELD_NUMBER: _builtins.int
+    DETAILS_FIELD_NUMBER: _builtins.int
+    service_id: _builtins.str
+    node_id: _builtins.str
+    task_id: _builtins.str
+    stderr: _builtins.bool
+    details: _builtins.str
+    def __init__(
+        self,
+        *,
+        service_id: _builtins.str = ...,
+        node_id: _builtins.str = ...,
+        task_id: _builtins.str = ...,
+        stderr: _builtins.bool = ...,
+        details: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["details", b"details", "node_id", b"node_id", "service_id", b"service_id", "stderr", b"stderr", "task_id", b"task_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LogSource: _TypeAlias = LogSource  # noqa: Y015
+
+@_typing.final
+class LogBlock(_message.Message):
+    """The last three fields have one item for each line."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SOURCES_FIELD_NUMBER: _builtins.int
+    SOURCE_INDEXES_FIELD_NUMBER: _builtins.int
+    TIMESTAMPS_FIELD_NUMBER: _builtins.int
+    TEXTS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def sources(self) -> _containers.RepeatedCompositeFieldContainer[Global___LogSource]: ...
+    @_builtins.property
+    def source_indexes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
+    @_builtins.property
+    def timestamps(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
+    @_builtins.property
+    def texts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]: ...
+    def __init__(
+        self,
+        *,
+        sources: _abc.Iterable[Global___LogSource] | None = ...,
+        source_indexes: _abc.Iterable[_builtins.int] | None = ...,
+        timestamps: _abc.Iterable[_builtins.int] | None = ...,
+        texts: _abc.Iterable[_builtins.bytes] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["source_indexes", b"source_indexes", "sources", b"sources", "texts", b"texts", "timestamps", b"timestamps"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LogBlock: _TypeAlias = LogBlock  # noqa: Y015
 
 @_typing.final
 class PublishLogsRequest(_message.Message):
@@ -1344,6 +1419,7 @@ class PublishLogsRequest(_message.Message):
     LINES_FIELD_NUMBER: _builtins.int
     DONE_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
+    BLOCK_FIELD_NUMBER: _builtins.int
     session_id: _builtins.str
     subscription_id: _builtins.str
     done: _builtins.bool
@@ -1351,7 +1427,11 @@ class PublishLogsRequest(_message.Message):
     error: _builtins.str
     """why a task's log cannot be read, for the user"""
     @_builtins.property
-    def lines(self) -> _containers.RepeatedCompositeFieldContainer[Global___LogLine]: ...
+    def lines(self) -> _containers.RepeatedCompositeFieldContainer[Global___LogLine]:
+        """instead of block, for leaders and from nodes before version 0.7.0"""
+
+    @_builtins.property
+    def block(self) -> Global___LogBlock: ...
     def __init__(
         self,
         *,
@@ -1360,10 +1440,11 @@ class PublishLogsRequest(_message.Message):
         lines: _abc.Iterable[Global___LogLine] | None = ...,
         done: _builtins.bool = ...,
         error: _builtins.str = ...,
+        block: Global___LogBlock | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["block", b"block"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["done", b"done", "error", b"error", "lines", b"lines", "session_id", b"session_id", "subscription_id", b"subscription_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["block", b"block", "done", b"done", "error", b"error", "lines", b"lines", "session_id", b"session_id", "subscription_id", b"subscription_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

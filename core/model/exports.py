@@ -46,7 +46,7 @@ from core.model.ingress import (
     PublishedPort,
     PublishedPorts,
 )
-from core.model.logs import LogLine, LogOptions
+from core.model.logs import LogBlock, LogLine, LogOptions
 from core.model.meta import Meta
 from core.model.network import (
     AttachedContainer,
@@ -253,6 +253,7 @@ __all__ = [
     "JobStatus",
     "LocalState",
     "LocalVolume",
+    "LogBlock",
     "LogDriver",
     "LogLine",
     "LogOptions",

@@ -10,7 +10,7 @@ from core.model import (
     Explanation,
     Image,
     ImageSpec,
-    LogLine,
+    LogBlock,
     LogOptions,
     Network,
     NetworkSpec,
@@ -276,7 +276,7 @@ class LeaderApi(Protocol):
 
     def logs(
         self, service_refs: Sequence[str], task_refs: Sequence[str], options: LogOptions
-    ) -> AsyncGenerator[Sequence[LogLine], None]:
+    ) -> AsyncGenerator[LogBlock, None]:
         """Yield the log lines of services and tasks, in batches."""
         ...
 

@@ -21,7 +21,7 @@ from core.model import (
     Explanation,
     Image,
     ImageSpec,
-    LogLine,
+    LogBlock,
     LogOptions,
     Network,
     NetworkSpec,
@@ -234,7 +234,7 @@ class TeamControl(AdminCalls):
 
     async def logs(
         self, service_refs: Sequence[str], task_refs: Sequence[str], options: LogOptions
-    ) -> AsyncGenerator[Sequence[LogLine], None]:
+    ) -> AsyncGenerator[LogBlock, None]:
         view, _ = await self.read_state()
         services = [find_service(view, ref) for ref in service_refs]
         tasks = [lookup(view, Task, ref) for ref in task_refs]

@@ -7,7 +7,7 @@ from contextlib import aclosing, suppress
 import grpc
 
 from core.errors import MAY_BE_MADE, NotLeader, PyswarmError, UnknownOutcome
-from core.model import LogLine, LogOptions, Node
+from core.model import LogBlock, LogOptions, Node
 from identity.credentials import Credentials
 from manager.control.api import ControlApi, Filters, K, LeaderApi
 from manager.control.calls import GET_OWN_NODE, LIST_OWN_NODES, AllCalls
@@ -96,7 +96,7 @@ class RoutedControl(AllCalls):
 
     async def logs(
         self, service_refs: Sequence[str], task_refs: Sequence[str], options: LogOptions
-    ) -> AsyncGenerator[Sequence[LogLine], None]:
+    ) -> AsyncGenerator[LogBlock, None]:
         """A broken stream is not retried, because lines would be repeated."""
 
         async def find_leader() -> LeaderApi:

@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator, Sequence
 from contextlib import aclosing, contextmanager
-from operator import attrgetter
 from typing import Any
 
 import grpc
@@ -21,7 +20,8 @@ from core.errors import (
     Untrusted,
 )
 from core.levels import LEVEL
-from core.model import LogLine, LogOptions
+from core.model import LogBlock, LogOptions
+from core.transport.log_messages import line_messages, read_block, read_lines, write_block
 from core.transport.rpc import error_of, was_answered
 from identity.access import Context
 from manager.control.api import LeaderApi
@@ -73,9 +73,13 @@ class RemoteControl(LeaderCalls):
 
     async def logs(
         self, service_refs: Sequence[str], task_refs: Sequence[str], options: LogOptions
-    ) -> AsyncGenerator[Sequence[LogLine], None]:
+    ) -> AsyncGenerator[LogBlock, None]:
         request = pb.LogsRequest(
-            service_refs=service_refs, task_refs=task_refs, options=encode(options), accepts_batches=True
+            service_refs=service_refs,
+            task_refs=task_refs,
+            options=encode(options),
+            accepts_batches=True,
+            accepts_blocks=True,
         )
         messages = self._stub.Logs(request)
         try:
@@ -134,8 +138,8 @@ def add_control_to_server(control: LeaderApi, server: grpc.aio.Server) -> None:
         options = decode(LogOptions, request.options)
         async with aclosing(control.logs(request.service_refs, request.task_refs, options)) as batches:
             async for batch in batches:
-                for lines in [batch] if request.accepts_batches else ([line] for line in batch):
-                    yield _encode_lines(lines)
+                for message in _encode_lines(batch, request):
+                    yield message
 
     handlers: dict[str, Any] = {
         call.rpc: grpc.unary_unary_rpc_method_handler(
@@ -152,17 +156,21 @@ def add_control_to_server(control: LeaderApi, server: grpc.aio.Server) -> None:
     server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler(service, handlers),))
 
 
-def _encode_lines(lines: Sequence[LogLine]) -> dispatcher_pb2.LogLine:
-    """Return the message of the first line, which carries the other lines."""
-    message = dispatcher_pb2.LogLine(**lines[0]._asdict())
-    add = message.following.add
-    for service, node, task, time, stderr, data, details in lines[1:]:
-        add(service_id=service, node_id=node, task_id=task, timestamp=time, stderr=stderr, data=data, details=details)
-    return message
+def _encode_lines(block: LogBlock, request: pb.LogsRequest) -> list[dispatcher_pb2.LogLine]:
+    """Return the messages for a block, in the newest form that the caller reads."""
+    if request.accepts_blocks:
+        message = dispatcher_pb2.LogLine()
+        write_block(block, message.block)
+        return [message]
+    first, *others = line_messages(block)
+    if not request.accepts_batches:
+        return [first, *others]
+    first.following.extend(others)
+    return [first]
 
 
-def _decode_lines(message: dispatcher_pb2.LogLine) -> list[LogLine]:
-    return list(map(LogLine._make, map(attrgetter(*LogLine._fields), (message, *message.following))))
+def _decode_lines(message: dispatcher_pb2.LogLine) -> LogBlock:
+    return read_block(message.block) if message.HasField("block") else read_lines([message, *message.following])
 
 
 def _handler(control: LeaderApi, rpc: str) -> Callable[[Message, Context], Coroutine[Any, Any, Message]]:

@@ -12,9 +12,9 @@ class LogLine(NamedTuple):
     text: bytes
 
 
-def split(data: bytes, has_timestamp: bool) -> LogLine:
-    """Parse a line of the form `[timestamp ]details text`."""
-    stamp, rest = data.split(b" ", 1) if has_timestamp and b" " in data else (b"", data)
+def split(data: bytes) -> LogLine:
+    """Parse a line of the form `timestamp details text`."""
+    stamp, rest = data.split(b" ", 1) if b" " in data else (b"", data)
     details, _, text = rest.partition(b" ")
     return LogLine(stamp.decode(errors="replace"), details.decode(errors="replace"), text)
 

@@ -11,7 +11,7 @@ from core.docker.log_frames import SYSTEM, FrameParser
 from pyswarm.client.connection import Client, Parts
 from pyswarm.client.errors import ConnectionLost, OperationFailed
 from pyswarm.client.followed_log import FollowedLog
-from pyswarm.client.log_lines import LogLine, split
+from pyswarm.client.log_lines import split
 from pyswarm.client.retry import across_restarts
 
 INCOMPLETE = "The log is incomplete."
@@ -45,10 +45,10 @@ def _lines_in(chunks: Parts) -> Iterator[tuple[int, list[bytes]]]:
 
 def follow_lines(
     client: Client, path: str, query: Mapping[str, object], warn: Callable[[str], None]
-) -> Iterator[tuple[int, list[LogLine]]]:
-    """Like `read_lines`, but reconnect, and yield each line once. `warn` is called once for each interruption.
+) -> Iterator[tuple[int, list[bytes]]]:
+    """Like `read_lines`, but reconnect, and yield each line once. The lines have timestamps and details.
 
-    Raises OperationFailed if the log cannot be continued.
+    `warn` is called once for each interruption. Raises OperationFailed if the log cannot be continued.
     """
     query = {**query, "timestamps": True, "details": True}
     log = FollowedLog(str(query["since"]), query["tail"] not in ("", "all"), client.daemon_time())
@@ -59,8 +59,7 @@ def follow_lines(
         connected_at = time.monotonic()
         try:
             for stream, found in _lines_in(chunks):
-                lines = [split(data, has_timestamp=True) for data in found]
-                new = [line for line in lines if log.is_new(line.details, line.timestamp)]
+                new = [data for data in found if _is_new(log, data)]
                 if new:
                     failures = 0
                     yield stream, new
@@ -76,3 +75,8 @@ def follow_lines(
         time.sleep(_PAUSE)
         request = partial(client.open_stream, path, {**query, **log.resume()})
         chunks = across_restarts(request, INCOMPLETE, lambda text: None)
+
+
+def _is_new(log: FollowedLog, data: bytes) -> bool:
+    line = split(data)
+    return log.is_new(line.details, line.timestamp)

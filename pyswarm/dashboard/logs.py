@@ -43,7 +43,7 @@ async def read_log(daemon: Daemon, cluster: Cluster, path: str, is_framed: bool)
 
 def _lines(cluster: Cluster, found: list[tuple[int, bytes]]) -> Iterator[View]:
     for stream, data in found:
-        line = split(data, has_timestamp=True)
+        line = split(data)
         details = Details.of(line.details)
         task = cluster.tasks.get(details.task_id)
         service = cluster.services.get(details.service_id)

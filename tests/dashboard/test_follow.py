@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from core.errors import Unavailable
-from core.model import ContainerSpec, LogLine, ServiceSpec, TaskSpec
+from core.model import ContainerSpec, LogBlock, LogLine, ServiceSpec, TaskSpec
 from pyswarm.daemon.node_api import InitRequest
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.daemon import Daemon
@@ -61,8 +61,8 @@ async def test_log_raises_the_error_with_which_the_daemon_ends_it(tmp_path: Path
         task = TaskSpec(container=ContainerSpec(image="busybox", tty=has_terminal))
         service = await dashboard.cluster.control.create_service(ServiceSpec("web", task=task), b"web")
 
-        async def logs(*asked: object) -> AsyncIterator[list[LogLine]]:
-            yield [LogLine(service.id, "", "", dashboard.cluster.clock.now(), data=b"hello\n")]
+        async def logs(*asked: object) -> AsyncIterator[LogBlock]:
+            yield LogBlock.of([LogLine(service.id, "", "", dashboard.cluster.clock.now(), data=b"hello\n")])
             raise Unavailable("this manager is not the leader")
 
         dashboard.cluster.logs = logs

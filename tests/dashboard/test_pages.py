@@ -15,6 +15,7 @@ from core.errors import Unavailable
 from core.model import (
     ContainerSpec,
     EndpointSpec,
+    LogBlock,
     LogLine,
     NodeSpec,
     Placement,
@@ -236,9 +237,9 @@ async def test_log_follows_and_filters_the_lines_of_all_nodes(
     cluster, lines = dashboard.cluster, asyncio.Queue[LogLine | None]()
     tasks = tasks_of_web(dashboard, 2, 3)
 
-    async def logs(*asked: object) -> AsyncIterator[list[LogLine]]:
+    async def logs(*asked: object) -> AsyncIterator[LogBlock]:
         while line := await lines.get():
-            yield [line]
+            yield LogBlock.of([line])
         raise Unavailable("this manager is not the leader; try again")
 
     def say(task: Task, text: str) -> None:

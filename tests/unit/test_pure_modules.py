@@ -87,7 +87,7 @@ PURE_MODULES = {
     "worker": "listeners",
     "worker/engine_calls": "allowed network_names terminal_size",
     "worker/eviction": "rules",
-    "worker/executor": "labels machine payload pull_policy sharing",
+    "worker/executor": "labels log_parts machine payload pull_policy sharing",
     "worker/executor/docker": "config describe health logs run_options sidecars",
     "worker/executor/native": "health",
     "worker/executor/native/confinement": "config facts limits mounts process seccomp security system_calls users",

@@ -5,10 +5,10 @@ repeated call does nothing if the task is already prepared, started or removed. 
 (retry the call) or TaskError (the task has failed).
 """
 
-from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Collection
 from typing import Protocol
 
-from core.model import LogLine, LogOptions, NodeDescription, Readiness, Task
+from core.model import LogBlock, LogOptions, NodeDescription, Readiness, Task
 from worker.executor.machine import Observed
 
 
@@ -79,7 +79,7 @@ class Controller(Protocol):
         """Remove the container if it exists, even if it is running."""
         ...
 
-    def logs(self, options: LogOptions) -> AsyncGenerator[Sequence[LogLine], None]:
+    def logs(self, options: LogOptions) -> AsyncGenerator[LogBlock, None]:
         """Yield the container's output in batches. With `options.follow`, wait for the container to start first."""
         ...
 

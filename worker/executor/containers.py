@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
-from core.model import LogOptions, Mount, PortConfig, StatusCode, Task
+from core.model import LogBlock, LogOptions, Mount, PortConfig, StatusCode, Task
 from worker.network import Attachment
 from worker.task_errors import TaskError
 
@@ -141,18 +141,6 @@ class UnnamedFolders(NamedTuple):
     """A time (ns) after the copy of the image's files, and before the program's start; 0 until that copy."""
 
 
-class LogEntry(NamedTuple):
-    """The fields of a LogLine after its ids."""
-
-    timestamp: int
-    """Nanoseconds since the epoch."""
-    stderr: bool
-    text: bytes
-    """One line with its newline, or a piece of a very long line."""
-    details: str = ""
-    """The log driver's details; empty if not requested."""
-
-
 class OtherWriters(Protocol):
     """Keeps one task from starting while a container of another orchestrator writes to the same data."""
 
@@ -251,7 +239,7 @@ class Containers(Protocol):
         """Return the task's error, from `unhealthy_error`."""
         ...
 
-    def logs(self, container: Container, task: Task, options: LogOptions) -> AsyncGenerator[Sequence[LogEntry], None]:
+    def logs(self, container: Container, task: Task, options: LogOptions) -> AsyncGenerator[LogBlock, None]:
         """Yield the container's output in batches. With `options.follow`, continue until the container has ended."""
         ...
 

@@ -15,7 +15,7 @@ from core.docker.images import engine_name
 from core.faults import keep_running
 from core.linux.kernel_log import was_killed_within_limit
 from core.logs import logger
-from core.model import ContainerStatus, Hook, LogLine, LogOptions, Readiness, RunOptions, StatusCode, Task, TaskState
+from core.model import ContainerStatus, Hook, LogBlock, LogOptions, Readiness, RunOptions, StatusCode, Task, TaskState
 from core.settings import kills
 from core.settings.defaults import grace_period
 from core.settings.one_offs import is_one_off
@@ -280,17 +280,16 @@ class ContainerController:
             self._shared.hooks.forget(self._task.id)
         await self._remove_files()
 
-    async def logs(self, options: LogOptions) -> AsyncGenerator[Sequence[LogLine], None]:
+    async def logs(self, options: LogOptions) -> AsyncGenerator[LogBlock, None]:
         container = await self._find()
         if options.follow and not (container is not None and container.started):
             await self._started.wait()
             container = await self._find()
         if container is None:
             return
-        async with aclosing(self._containers.logs(container, self._task, options)) as entries:
-            ids = (self._task.service_id, self._shared.node_id, self._task.id)
-            async for batch in entries:
-                yield [LogLine._make(ids + entry) for entry in batch]
+        async with aclosing(self._containers.logs(container, self._task, options)) as blocks:
+            async for block in blocks:
+                yield block.with_ids(self._task.service_id, self._shared.node_id, self._task.id)
 
     async def _remove_container(self) -> None:
         await self._wait_for_change()

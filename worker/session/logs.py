@@ -1,19 +1,18 @@
 """Sends container logs to the leader. Each request of the leader (subscription) gets its own stream of lines."""
 
 import asyncio
-import heapq
 from bisect import bisect_right
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import aclosing
-from operator import attrgetter
 from time import monotonic
 
 import grpc
 
 from core.codec import decode
 from core.logs import logger
-from core.model import LogLine, LogOptions
-from core.model.logs import in_batches, matching
+from core.model import LogBlock, LogOptions
+from core.model.logs import in_batches, matching, sort_keys
+from core.transport.log_messages import line_messages, write_block
 from proto import dispatcher_pb2 as pb
 from worker.executor import Controller
 from worker.link import Dispatcher
@@ -23,17 +22,18 @@ QUEUE_MESSAGES = 2
 """The maximum number of messages of a subscription that wait to be sent."""
 FEW_BYTES = 32 << 10
 PAUSE = 0.01
-"""Seconds to wait after a read of less than FEW_BYTES. A message takes as much CPU time as 100 lines, so the next one
-should have more."""
-_KEEP_ALIVE = 1.0
-"""Seconds after which a search without matches sends an empty message, so that the leader keeps waiting."""
-_TIME = attrgetter("timestamp")
+"""Seconds to wait after a read of less than FEW_BYTES. Each block takes as much CPU time as hundreds of lines, so the
+next one should have more."""
+MESSAGE_BYTES = 128 << 10
+"""The size of the lines that a log without `follow` gathers for a message."""
+KEEP_ALIVE = 0.5
+"""Seconds after which a log sends what it has gathered, even no lines, so that the leader keeps waiting."""
 
 log = logger("worker.logs")
 
 Find = Callable[[str], Awaitable[Controller | None]]
 """Returns the controller for a task's id, or None if the task is not on this node."""
-_Batches = asyncio.Queue[Sequence[LogLine] | None]
+_Batches = asyncio.Queue[LogBlock | None]
 """The lines of one task, and None at their end."""
 
 
@@ -52,8 +52,7 @@ class LogPublisher:
                 self._open[message.id][1].cancel()
             return
         if message.id not in self._open:
-            options = decode(LogOptions, message.options)
-            subscription = _Subscription(self._session_id, message.id, options, self._find)
+            subscription = _Subscription(self._session_id, message, self._find)
             job = asyncio.create_task(subscription.run(self._dispatcher))
             job.add_done_callback(lambda _: self._open.pop(message.id))
             self._open[message.id] = (subscription, job)
@@ -69,10 +68,11 @@ class LogPublisher:
 
 
 class _Subscription:
-    def __init__(self, session_id: str, subscription_id: str, options: LogOptions, find: Find) -> None:
+    def __init__(self, session_id: str, message: pb.LogSubscription, find: Find) -> None:
         self._session_id = session_id
-        self._subscription_id = subscription_id
-        self._options = options
+        self._subscription_id = message.id
+        self._options = decode(LogOptions, message.options)
+        self._sends_blocks = message.accepts_blocks
         self._find = find
         self._queue: asyncio.Queue[pb.PublishLogsRequest | None] = asyncio.Queue(QUEUE_MESSAGES)
         """Contains messages with lines or errors, and one None for each reader that has ended."""
@@ -112,13 +112,9 @@ class _Subscription:
         async with asyncio.TaskGroup() as group:
             for task_id, batches in logs.items():
                 group.create_task(self._read(task_id, batches))
-            sent_at = monotonic()
-            async for lines in _merged(logs.values()):
-                found = matching(lines, self._options.grep)
-                if found or monotonic() > sent_at + _KEEP_ALIVE:
-                    for batch in in_batches(found) if found else ((),):
-                        await self._queue.put(self._request(batch))
-                    sent_at = monotonic()
+            async for lines in _gathered(_merged(logs.values()), self._options):
+                for batch in in_batches(lines) if lines else [lines]:
+                    await self._queue.put(self._request_with(batch))
         await self._queue.put(None)
 
     async def _read(self, task_id: str, found: _Batches) -> None:
@@ -129,7 +125,7 @@ class _Subscription:
             async with aclosing(controller.logs(self._options)) as batches:
                 async for lines in batches:
                     await found.put(lines)
-                    if sum([len(line.data) for line in lines]) < FEW_BYTES:
+                    if lines.size < FEW_BYTES:
                         await asyncio.sleep(PAUSE)
         except (TaskError, TemporaryError) as error:
             await self._queue.put(self._request(error=f"the log of task {task_id} cannot be read: {error}"))
@@ -149,20 +145,38 @@ class _Subscription:
         if not self._over:
             yield self._request(done=True)
 
-    def _request(self, lines: Iterable[LogLine] = (), error: str = "", done: bool = False) -> pb.PublishLogsRequest:
-        """Return a message. Its lines have no service and node, because the leader takes these from its store."""
-        request = pb.PublishLogsRequest(
+    def _request(self, error: str = "", done: bool = False) -> pb.PublishLogsRequest:
+        return pb.PublishLogsRequest(
             session_id=self._session_id, subscription_id=self._subscription_id, error=error, done=done
         )
-        add = request.lines.add
-        for _, _, task_id, timestamp, stderr, data, details in lines:
-            add(task_id=task_id, timestamp=timestamp, stderr=stderr, data=data, details=details)
+
+    def _request_with(self, lines: LogBlock) -> pb.PublishLogsRequest:
+        request = self._request()
+        if self._sends_blocks:
+            write_block(lines, request.block)
+        else:
+            request.lines.extend(line_messages(lines))
         return request
 
 
-async def _merged(logs: Iterable[_Batches]) -> AsyncIterator[list[LogLine]]:
+async def _gathered(blocks: AsyncIterator[LogBlock], options: LogOptions) -> AsyncIterator[LogBlock]:
+    """Yield the lines that match `options.grep`, in fewer blocks. Lines of a followed log do not wait."""
+    enough = 1 if options.follow else MESSAGE_BYTES
+    found: list[LogBlock] = []
+    size, sent_at = 0, monotonic()
+    async for block in blocks:
+        found.append(matching(block, options.grep))
+        size += found[-1].size
+        if size >= enough or monotonic() > sent_at + KEEP_ALIVE:
+            yield LogBlock.joined(found)
+            found, size, sent_at = [], 0, monotonic()
+    if rest := LogBlock.joined(found):
+        yield rest
+
+
+async def _merged(logs: Iterable[_Batches]) -> AsyncIterator[LogBlock]:
     """Yield the lines of all logs, sorted by time. The lines of one log keep their order."""
-    unsent: dict[_Batches, Sequence[LogLine] | None] = dict.fromkeys(logs, ())
+    unsent: dict[_Batches, LogBlock | None] = dict.fromkeys(logs, LogBlock())
     while True:
         for batches in unsent:
             while (lines := unsent[batches]) is not None and not lines:
@@ -170,10 +184,12 @@ async def _merged(logs: Iterable[_Batches]) -> AsyncIterator[list[LogLine]]:
         heads = {batches: lines for batches, lines in unsent.items() if lines}
         if not heads:
             return
-        reached = min(lines[-1].timestamp for lines in heads.values())
+        reached = min(lines.timestamps[-1] for lines in heads.values())
         ready = []
         for batches, lines in heads.items():
-            end = len(lines) if lines[-1].timestamp == reached else bisect_right(lines, reached, key=_TIME)
-            ready.append(lines[:end])
-            unsent[batches] = lines[end:]
-        yield list(heapq.merge(*ready, key=_TIME))
+            end = len(lines) if lines.timestamps[-1] == reached else bisect_right(lines.timestamps, reached)
+            if end:
+                ready.append(lines.part(0, end))
+                unsent[batches] = lines.part(end)
+        block = LogBlock.joined(ready)
+        yield block if len(ready) == 1 else block.sorted_by(sort_keys(block, {}))

@@ -9,7 +9,7 @@ from core.clock import Clock
 from core.errors import InvalidArgument, NotFound
 from core.ids import ID_LENGTH, base36
 from core.model import (
-    LogLine,
+    LogBlock,
     LogOptions,
 )
 from core.model.autoscale import AutoscaleStatus
@@ -30,7 +30,7 @@ from raft import Member
 MAX_REQUEST_ID = 64
 
 S = TypeVar("S")
-Logs = Callable[[Sequence[str], Sequence[str], LogOptions], AsyncGenerator[Sequence[LogLine], None]]
+Logs = Callable[[Sequence[str], Sequence[str], LogOptions], AsyncGenerator[LogBlock, None]]
 """Yields log lines for (service ids, task ids, options)."""
 Invite = Callable[[str, streams_pb2.StreamInvitation], None]
 """Sends an invitation to a node. The first argument is the node's id. Raises the errors of

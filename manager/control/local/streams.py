@@ -4,7 +4,7 @@ from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 
 from core.model import (
-    LogLine,
+    LogBlock,
     LogOptions,
     Task,
 )
@@ -32,7 +32,7 @@ class StreamCalls(ControlBase):
 
     async def logs(
         self, service_refs: Sequence[str], task_refs: Sequence[str], options: LogOptions
-    ) -> AsyncGenerator[Sequence[LogLine], None]:
+    ) -> AsyncGenerator[LogBlock, None]:
         await self._read_barrier()
         service_ids = [find_service(self._store, ref).id for ref in service_refs]
         task_ids = [lookup(self._store, Task, ref).id for ref in task_refs]

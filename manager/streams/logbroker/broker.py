@@ -8,7 +8,7 @@ from dataclasses import replace
 from core.clock import Clock
 from core.errors import Unavailable
 from core.ids import IdSource
-from core.model import LogLine, LogOptions
+from core.model import LogBlock, LogOptions
 from manager.state.store import Commit, Store
 from manager.streams.logbroker.subscription import Session, Subscription, Timeouts, reader_gone
 from manager.streams.logbroker.tail import LONGEST_TAIL, ReplicaTail
@@ -48,7 +48,7 @@ class LogBroker:
 
     async def logs(
         self, service_ids: Sequence[str], task_ids: Sequence[str], options: LogOptions
-    ) -> AsyncGenerator[Sequence[LogLine], None]:
+    ) -> AsyncGenerator[LogBlock, None]:
         """Yield the lines of these tasks and of all tasks of these services, in batches.
 
         Lines of different tasks are sorted by time, unless they arrive too late (see order.py). Warnings
@@ -82,7 +82,7 @@ class LogBroker:
 
     async def _subscribe(
         self, service_ids: Sequence[str], task_ids: Sequence[str], options: LogOptions
-    ) -> AsyncGenerator[Sequence[LogLine], None]:
+    ) -> AsyncGenerator[LogBlock, None]:
         if not self._leading:
             raise _not_leading()
         subscription = Subscription(

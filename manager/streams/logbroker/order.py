@@ -1,12 +1,13 @@
 """Sorts the log lines of several tasks by time. Each line waits for earlier lines of other tasks."""
 
 import math
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Collection, Iterable, Sequence
-from operator import itemgetter
+from itertools import accumulate, chain
+from typing import NamedTuple
 
-from core.model import LogLine
+from core.model.logs import LogBlock, sort_keys
 
 WINDOW = 0.1
 """The maximum time in seconds that a line of a followed log waits."""
@@ -15,7 +16,15 @@ FIRST_WINDOW = 1.0
 MAX_BYTES = 4 << 20
 """The maximum size of all waiting lines in bytes. Above this limit, the earliest lines stop waiting."""
 
-_KEY = itemgetter(0)
+
+class _Run(NamedTuple):
+    """Lines that are sorted by their keys (see `sort_keys`)."""
+
+    keys: list[int]
+    block: LogBlock
+
+    def split(self, index: int) -> tuple["_Run", "_Run"]:
+        return _Run(self.keys[:index], self.block.part(0, index)), _Run(self.keys[index:], self.block.part(index))
 
 
 class TimeOrder:
@@ -27,8 +36,8 @@ class TimeOrder:
         self._start = start
         self._max_bytes = max_bytes
         self._bytes = 0
-        self._waiting: list[tuple[int, LogLine]] = []
-        """The lines, sorted by their keys. A key is the line's time, but at least the previous key of the same task."""
+        self._waiting: list[_Run] = []
+        """In the order of arrival, which decides between lines with equal keys."""
         self._arrived: deque[tuple[float, int]] = deque()
         """The arrival time and highest key of each batch that arrived within the window."""
         self._last_keys: dict[str, int] = {}
@@ -38,23 +47,19 @@ class TimeOrder:
         self._due = -1
         """A line with this key has waited for the whole window, so it and all lines before it stop waiting."""
 
-    def add(self, lines: Sequence[LogLine], now: float) -> None:
-        if not lines:
+    def add(self, block: LogBlock, now: float) -> None:
+        if not block:
             return
-        keyed = []
-        for line in lines:
-            key = self._last_keys.get(line.task_id, 0)
-            if line.timestamp >= key:
-                key = self._last_keys[line.task_id] = line.timestamp
-            keyed.append((key, line))
-            if key > self._node_keys.get(line.node_id, -1):
-                self._node_keys[line.node_id] = key
-        self._bytes += _size(lines)
-        self._arrived.append((max(now, self._start), max(map(_KEY, keyed))))
-        self._waiting += keyed
-        self._waiting.sort(key=_KEY)  # fast, because the list consists of a few sorted runs
+        keys = sort_keys(block, self._last_keys)
+        for source in set(block.sources):
+            task_key = self._last_keys.get(source.task_id, 0)
+            self._node_keys[source.node_id] = max(self._node_keys.get(source.node_id, -1), task_key)
+        run = _Run(sorted(keys), block.sorted_by(keys))
+        self._bytes += block.size
+        self._arrived.append((max(now, self._start), run.keys[-1]))
+        self._waiting.append(run)
 
-    def take(self, now: float, tasks: Iterable[str], nodes: Iterable[str] = ()) -> list[LogLine]:
+    def take(self, now: float, tasks: Iterable[str], nodes: Iterable[str] = ()) -> LogBlock:
         """Remove and return the lines that need not wait any longer.
 
         A line waits until all `tasks` have sent a line with the same or a later time, or until the window is over.
@@ -62,16 +67,16 @@ class TimeOrder:
         """
         while self._arrived and self._arrived[0][0] <= now - self._window:
             self._due = max(self._due, self._arrived.popleft()[1])
-        passed = min((self._last_keys.get(task_id, -1) for task_id in tasks), default=None)
-        return self._pop(None if passed is None else max(self._due, passed), self._reached(nodes))
+        passed = min((self._last_keys.get(task_id, -1) for task_id in tasks), default=math.inf)
+        return self._pop(max(self._due, passed), self._reached(nodes))
 
     def ahead(self, nodes: Collection[str]) -> set[str]:
         """Return those of `nodes` that must pause, because too many lines wait for a slower one."""
         reached = self._reached(nodes) if self._bytes > self._max_bytes else math.inf
         return {node_id for node_id in nodes if self._node_keys.get(node_id, -1) > reached}
 
-    def rest(self) -> list[LogLine]:
-        return self._pop(None)
+    def rest(self) -> LogBlock:
+        return self._pop(math.inf)
 
     @property
     def deadline(self) -> float | None:
@@ -81,22 +86,45 @@ class TimeOrder:
     def _reached(self, nodes: Iterable[str]) -> float:
         return min((self._node_keys.get(node_id, -1) for node_id in nodes), default=math.inf)
 
-    def _pop(self, bound: int | None, last: float = math.inf) -> list[LogLine]:
-        """Remove and return the lines up to the key `bound`, or all lines if `bound` is None.
+    def _pop(self, bound: float, last: float = math.inf) -> LogBlock:
+        """Remove and return the lines up to the key `bound`.
 
         While the waiting lines exceed `max_bytes`, also remove lines after `bound`, up to the key `last`.
         """
-        end = len(self._waiting) if bound is None else bisect_right(self._waiting, bound, key=_KEY)
-        lines = [line for _, line in self._waiting[:end]]
-        self._bytes -= _size(lines)
-        while self._bytes > self._max_bytes and self._waiting[len(lines)][0] <= last:
-            lines.append(self._waiting[len(lines)][1])
-            self._bytes -= len(lines[-1].data)
-        del self._waiting[: len(lines)]
+        block = self._remove_until(bound).block
+        self._bytes -= block.size
+        if self._bytes > self._max_bytes:
+            block = LogBlock.joined([block, self._remove_excess(last)])
         if not self._waiting:
             self._arrived.clear()
-        return lines
+        return block
+
+    def _remove_excess(self, last: float) -> LogBlock:
+        run = self._remove_until(last)
+        sizes = list(accumulate(map(len, run.block.texts), initial=0))
+        excess, rest = run.split(bisect_left(sizes, self._bytes - self._max_bytes))
+        if rest.keys:
+            self._waiting.insert(0, rest)
+        self._bytes -= excess.block.size
+        return excess.block
+
+    def _remove_until(self, bound: float) -> _Run:
+        removed, waiting = [], []
+        for run in self._waiting:
+            if run.keys[-1] <= bound:
+                removed.append(run)
+            elif run.keys[0] > bound:
+                waiting.append(run)
+            else:
+                head, tail = run.split(bisect_right(run.keys, bound))
+                removed.append(head)
+                waiting.append(tail)
+        self._waiting = waiting
+        return _merged(removed)
 
 
-def _size(lines: Iterable[LogLine]) -> int:
-    return sum([len(line.data) for line in lines])
+def _merged(runs: Sequence[_Run]) -> _Run:
+    if len(runs) == 1:
+        return runs[0]
+    keys = list(chain.from_iterable(run.keys for run in runs))
+    return _Run(sorted(keys), LogBlock.joined(run.block for run in runs).sorted_by(keys))

@@ -1,9 +1,13 @@
 """Tracks the logs that one node sends for a subscription (a client's request for logs)."""
 
+import math
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
+from operator import gt
 
-from core.model import LogLine, LogOptions, Task
+from core.model import LogBlock, LogOptions, Task
+from core.model.logs import LogSource, sort_keys
+from core.transport.log_messages import read_block, read_lines
 from proto import dispatcher_pb2 as pb
 
 
@@ -52,16 +56,16 @@ class NodePart:
         since = min(self._newest.get(task_id, begin) for task_id in self._services)
         return replace(options, since=since, tail=-1)
 
-    def read(self, request: pb.PublishLogsRequest) -> list[LogLine]:
-        """Return the new lines of requested tasks. Ignore the service id and node id in `request`: a node could forge
-        them."""
-        lines = []
-        for line in request.lines:
-            task_id, timestamp = line.task_id, line.timestamp
-            service_id = self._services.get(task_id)
-            if service_id is None or timestamp <= self._newest_before.get(task_id, -1):
-                continue
-            if timestamp >= self._newest.get(task_id, 0):
-                self._newest[task_id] = timestamp
-            lines.append(LogLine(service_id, self.node_id, task_id, timestamp, line.stderr, line.data, line.details))
-        return lines
+    def read(self, request: pb.PublishLogsRequest) -> LogBlock:
+        """Return the new lines of requested tasks. Raises InvalidArgument if the request is malformed."""
+        block = read_lines(request.lines) if request.lines else read_block(request.block)
+        block = block.where(list(map(gt, block.timestamps, block.for_sources(self._unwanted_until))))
+        sort_keys(block, self._newest)  # only to update the times
+        return replace(block, sources=block.for_sources(self._with_known_ids))
+
+    def _unwanted_until(self, source: LogSource) -> float:
+        return self._newest_before.get(source.task_id, -1) if source.task_id in self._services else math.inf
+
+    def _with_known_ids(self, source: LogSource) -> LogSource:
+        """Replace the ids of the service and the node, because a node could forge them."""
+        return replace(source, service_id=self._services[source.task_id], node_id=self.node_id)

@@ -8,7 +8,7 @@ from typing import Protocol
 from core.clock import Clock
 from core.codec import encode
 from core.errors import InvalidArgument, PyswarmError, Unavailable
-from core.model import LogLine, LogOptions, Task, TaskState
+from core.model import LogBlock, LogLine, LogOptions, Task, TaskState
 from core.model.logs import in_batches
 from manager.state.store import Event, EventKind, View
 from manager.streams.logbroker.order import FIRST_WINDOW, WINDOW, TimeOrder
@@ -48,13 +48,13 @@ class LineBuffer:
     def __init__(self, max_bytes: int = MAX_BUFFERED) -> None:
         self.changed = asyncio.Event()
         self._max_bytes = max_bytes
-        self._batches: list[Sequence[LogLine]] = []
+        self._batches: list[LogBlock] = []
         self._bytes = 0
         self._space = asyncio.Event()
         self._paused: Collection[str] = ()
         self.closed = False
 
-    async def put(self, lines: Sequence[LogLine], size: int, node_id: str = "") -> None:
+    async def put(self, lines: LogBlock, size: int, node_id: str = "") -> None:
         """Add the lines as soon as there is space and their node is not paused. A closed buffer drops the lines."""
         while (node_id in self._paused or (self._batches and self._bytes + size > self._max_bytes)) and not self.closed:
             self._space.clear()
@@ -70,11 +70,11 @@ class LineBuffer:
         self._space.set()
 
     def push(self, line: LogLine) -> None:
-        self._batches.append([line])
+        self._batches.append(LogBlock.of([line]))
         self.changed.set()
 
-    def take(self) -> list[LogLine]:
-        lines = [line for batch in self._batches for line in batch]
+    def take(self) -> LogBlock:
+        lines = LogBlock.joined(self._batches)
         self._batches.clear()
         self._bytes = 0
         self._space.set()
@@ -125,7 +125,7 @@ class Subscription:
         self._request([item for item in changed if isinstance(item, Task) and self._is_requested(item)])
         self._buffer.changed.set()
 
-    async def lines(self) -> AsyncGenerator[Sequence[LogLine], None]:
+    async def lines(self) -> AsyncGenerator[LogBlock, None]:
         """Yield the lines in batches, then the warnings.
 
         Raises the error that was passed to `fail`. Without `follow`, raises Unavailable at the end if a node was asked
@@ -147,7 +147,7 @@ class Subscription:
                 break
             await self._wait()
         warnings = () if self._options.omit_warnings else self._warnings
-        for batch in in_batches([*self._order.rest(), *warnings]):
+        for batch in in_batches(LogBlock.joined([self._order.rest(), LogBlock.of(warnings)])):
             yield batch
         if self._is_cut and not self._options.follow:
             raise Unavailable("the log is incomplete, because the connection to a node was lost: try again")
@@ -228,7 +228,8 @@ class Subscription:
         part.over = False
         part.was_asked = True
         part.deadline = self._now() + self._timeouts.response
-        session.subscribe(pb.LogSubscription(id=self.id, task_ids=task_ids, options=encode(options)))
+        message = pb.LogSubscription(id=self.id, task_ids=task_ids, options=encode(options), accepts_blocks=True)
+        session.subscribe(message)
 
     def _is_complete(self) -> bool:
         if self._options.follow:
@@ -274,7 +275,7 @@ class Subscription:
     async def _add_error(self, part: NodePart, error: str) -> None:
         line = self._warning(part, error[:_MAX_ERROR])
         if self._options.follow:
-            await self._buffer.put([line], len(line.data))
+            await self._buffer.put(LogBlock.of([line]), len(line.data))
         elif len(self._warnings) < _MAX_ERRORS:
             self._warnings.append(line)
 

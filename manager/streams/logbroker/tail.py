@@ -3,7 +3,7 @@
 from collections import Counter, defaultdict, deque
 from collections.abc import Iterable
 
-from core.model import LogLine, Task
+from core.model import LogBlock, Task
 from manager.state.store import Slot, slot_of
 
 LONGEST_TAIL = 10_000
@@ -29,7 +29,7 @@ class ReplicaTail:
         """The tasks that share their replica with others. Only their lines must be counted."""
         return list(self._replicas)
 
-    def count(self, lines: Iterable[LogLine]) -> None:
+    def count(self, lines: LogBlock) -> None:
         """Take the next lines of `task_ids`, sorted by time."""
         for line in lines:
             last = self._last[self._replicas[line.task_id]]
@@ -37,12 +37,12 @@ class ReplicaTail:
             if len(last) > self._tail:
                 self._surplus[last.popleft()] += 1
 
-    def without_surplus(self, lines: Iterable[LogLine]) -> list[LogLine]:
+    def without_surplus(self, lines: LogBlock) -> LogBlock:
         """Return the lines, except those that were counted before the last ones of their replica."""
-        kept = []
-        for line in lines:
-            if self._surplus[hash(line)]:
-                self._surplus[hash(line)] -= 1
-            else:
-                kept.append(line)
-        return kept
+        return lines.where([not self._take_surplus(hash(line)) for line in lines])
+
+    def _take_surplus(self, line_hash: int) -> bool:
+        if not self._surplus[line_hash]:
+            return False
+        self._surplus[line_hash] -= 1
+        return True

@@ -4,7 +4,8 @@ import sys
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from functools import partial
+from functools import cache, partial
+from operator import add
 
 import click
 
@@ -20,7 +21,7 @@ from pyswarm.cli.parsing.short_names import full_name
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.errors import unless_not_found
 from pyswarm.client.formatting import short_id
-from pyswarm.client.log_lines import Details, LogLine, split
+from pyswarm.client.log_lines import Details
 from pyswarm.client.log_reading import INCOMPLETE, follow_lines, read_lines
 from pyswarm.client.lookups import no_such_service
 from pyswarm.client.retry import across_restarts
@@ -109,14 +110,14 @@ def print_logs(
 def _print_all(client: Client, path: str, options: Mapping[str, object], formatter: "_Formatter") -> None:
     for stream, lines in read_lines(client, path, options):
         if options["details"]:
-            lines = formatter.texts_of([split(line, bool(options["timestamps"])) for line in lines])
+            lines = formatter.texts_of(lines, has_timestamps=bool(options["timestamps"]))
         _write(b"".join(lines), stream == STDERR)
 
 
 def _follow(client: Client, path: str, options: Mapping[str, object], formatter: "_Formatter") -> None:
     warn = partial(print_text, err=True)
     for stream, lines in follow_lines(client, path, options, warn):
-        texts = across_restarts(partial(formatter.texts_of, lines), INCOMPLETE, warn)
+        texts = across_restarts(partial(formatter.texts_of, lines, has_timestamps=True), INCOMPLETE, warn)
         _write(b"".join(texts), stream == STDERR)
 
 
@@ -165,20 +166,29 @@ class _Formatter:
         self._names = Names(client, not given["no_resolve"])
         self._width = width
         self._given = given
-        self._prefixes: dict[str, bytes] = {}
-        """The prefix for the details of a line. All lines of a task have the same details."""
+        self._prefix = cache(self._encoded_prefix)
+        """All lines of a task have the same details, and so the same prefix."""
 
-    def texts_of(self, lines: Sequence[LogLine]) -> list[bytes]:
-        """Return the lines as the flags demand. The first line of a task makes requests."""
-        return [self._text_of(line) for line in lines]
+    def texts_of(self, lines: Sequence[bytes], has_timestamps: bool) -> list[bytes]:
+        """Return lines of the form `[timestamp ]details text` as the flags demand.
 
-    def _text_of(self, line: LogLine) -> bytes:
-        if line.details not in self._prefixes:
-            self._prefixes[line.details] = printable(self._prefix_of(line.details)).encode()
-        text = self._prefixes[line.details] + line.text
-        if self._given["timestamps"] and line.timestamp:
-            return f"{printable(line.timestamp)} ".encode() + text
-        return text
+        The first line of a task makes requests.
+        """
+        if not has_timestamps:
+            return self._prefixed(lines)
+        parts = [line.partition(b" ") for line in lines]
+        texts = self._prefixed([rest for _, _, rest in parts])
+        if not self._given["timestamps"]:
+            return texts
+        stamps = [f"{printable(stamp.decode(errors='replace'))} ".encode() for stamp, _, _ in parts]
+        return list(map(add, stamps, texts))
+
+    def _prefixed(self, lines: Sequence[bytes]) -> list[bytes]:
+        parts = (line.partition(b" ") for line in lines)
+        return [self._prefix(details) + text for details, _, text in parts]
+
+    def _encoded_prefix(self, details: bytes) -> bytes:
+        return printable(self._prefix_of(details.decode(errors="replace"))).encode()
 
     def _prefix_of(self, details: str) -> str:
         if self._given["raw"]:

@@ -110,8 +110,8 @@ async def _output(control: ControlApi, task: Task, turns: _Turns) -> str:
     options = LogOptions(tail=SEARCHED_LINES, omit_warnings=True)
     with suppress(PyswarmError, TimeoutError):
         async with turns.of(task.node_id), aclosing(control.logs((), (task.id,), options)) as log:
-            async for lines in log:
-                data += b"".join(line.data for line in lines)
+            async for block in log:
+                data += b"".join(block.texts)
     return data.decode(errors="replace")
 
 

@@ -3,7 +3,7 @@
 import asyncio
 import os
 import time
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress
 
 import psutil
@@ -11,7 +11,7 @@ from aiohttp import web
 
 from core.clock import SECOND
 from core.errors import FailedPrecondition, InvalidArgument
-from core.model import LogLine
+from core.model import LogBlock
 from core.programs import run_program
 from pyswarm.common.http import JSON, as_json, json_response
 from pyswarm.daemon.api.handlers.logs import read_log_options, stream_log
@@ -52,12 +52,12 @@ async def inspect(request: web.Request) -> web.Response:
 async def logs(request: web.Request) -> web.StreamResponse:
     container, options = await container_of(request), read_log_options(request)
 
-    async def lines() -> AsyncGenerator[Sequence[LogLine], None]:
+    async def lines() -> AsyncGenerator[LogBlock, None]:
         task = container.task
         try:
             async with aclosing(native_logs.read(container, options)) as batches:
                 async for batch in batches:
-                    yield [LogLine(task.service_id, task.node_id, task.id, *entry) for entry in batch]
+                    yield batch.with_ids(task.service_id, task.node_id, task.id)
         except TaskError as error:
             raise FailedPrecondition(str(error)) from None
 

@@ -1,33 +1,28 @@
 """The lines of a log as Docker's API sends them."""
 
 from collections.abc import Callable, Iterable
-from functools import lru_cache
+from operator import add
 
 from core.docker.log_frames import STDERR, STDOUT
-from core.model import LogLine
+from core.model.logs import LogBlock, LogSource
 from pyswarm.daemon.wire.json_types import show_log_time
 
 
-def log_data(
-    lines: Iterable[LogLine], pack: Callable[[int, bytes], bytes], *, timestamps: bool, details: bool
-) -> bytes:
+def log_data(block: LogBlock, pack: Callable[[int, bytes], bytes], *, timestamps: bool, details: bool) -> bytes:
     """Return the lines, each preceded by its time and details if requested. `pack` is `framed` or `unframed`."""
-    streams = (STDOUT, STDERR)
-    packed = []
-    for service_id, node_id, task_id, timestamp, stderr, text, additions in lines:
-        if details:
-            text = _details(node_id, service_id, task_id, additions) + text
-        if timestamps:
-            text = f"{show_log_time(timestamp)} ".encode() + text
-        packed.append(pack(streams[stderr], text))
-    return b"".join(packed)
+    texts: Iterable[bytes] = block.texts
+    if details:
+        texts = map(add, block.for_sources(_details), texts)
+    if timestamps:
+        texts = map(add, [f"{show_log_time(time)} ".encode() for time in block.timestamps], texts)
+    streams = block.for_sources(lambda source: STDERR if source.stderr else STDOUT)
+    return b"".join(map(pack, streams, texts))
 
 
-@lru_cache(maxsize=1024)
-def _details(node_id: str, service_id: str, task_id: str, additions: str) -> bytes:
-    ids = {"node": node_id, "service": service_id, "task": task_id}
+def _details(source: LogSource) -> bytes:
+    ids = {"node": source.node_id, "service": source.service_id, "task": source.task_id}
     pairs = [f"com.docker.swarm.{noun}.id={item_id}" for noun, item_id in ids.items()]
-    return f"{','.join(sorted([*pairs, *filter(None, additions.split(','))]))} ".encode()
+    return f"{','.join(sorted([*pairs, *filter(None, source.details.split(','))]))} ".encode()
 
 
 def unframed(stream: int, data: bytes) -> bytes:

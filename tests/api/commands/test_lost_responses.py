@@ -6,7 +6,7 @@ from contextlib import closing
 import pytest
 
 from core import errors
-from core.model import LogLine
+from core.model import LogBlock, LogLine
 from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.servers.cutting_relay import CuttingRelay
 from tests.support.waiting import eventually
@@ -119,7 +119,7 @@ async def test_followed_log_continues_with_each_line_once(cluster, deploy, pyswa
     ends = [2, 0, 4]
 
     async def logs(services, tasks, options):
-        yield lines[: ends.pop(0)]
+        yield LogBlock.of(lines[: ends.pop(0)])
         if ends:
             raise errors.Unavailable("this manager is not the leader; try again")
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from core.errors import Unavailable
-from core.model import LogLine, PortError
+from core.model import LogBlock, LogLine, PortError
 from core.settings.port_handover import STILL_BOUND, TAKEN_OVER
 from pyswarm.client.migration.handover import are_free, takeover_on
 from tests.support.commands.docker_cli import DockerCli
@@ -130,7 +130,7 @@ async def test_interrupt_ends_a_followed_log(pyswarm, cluster):
     (task,) = cluster.tasks.values()
 
     async def follow(service_ids, task_ids, options):
-        yield [LogLine(task.service_id, task.node_id, task.id, START, False, b"hello\n")]
+        yield LogBlock.of([LogLine(task.service_id, task.node_id, task.id, START, False, b"hello\n")])
         await asyncio.Event().wait()
 
     cluster.logs = follow
@@ -146,7 +146,7 @@ async def test_log_that_fails_midway_is_an_error(pyswarm, cluster):
     (task,) = cluster.tasks.values()
 
     async def fail(service_ids, task_ids, options):
-        yield [LogLine(task.service_id, task.node_id, task.id, START, False, b"hello\n")]
+        yield LogBlock.of([LogLine(task.service_id, task.node_id, task.id, START, False, b"hello\n")])
         raise Unavailable("the node went away")
 
     cluster.logs = fail

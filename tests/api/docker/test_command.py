@@ -5,7 +5,7 @@ import re
 import pytest
 
 from core.errors import Unavailable
-from core.model import Availability, LogLine, RestartCondition, RestartPolicy, Role
+from core.model import Availability, LogBlock, LogLine, RestartCondition, RestartPolicy, Role
 from tests.support.commands.docker_cli import DockerCli
 from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.fakes.fake_node import FakeNode
@@ -234,7 +234,7 @@ async def test_interrupted_log_ends_with_the_error(docker, cluster):
     (task,) = cluster.tasks.values()
 
     async def broken(service_ids, task_ids, options):
-        yield [LogLine(task.service_id, task.node_id, task.id, START, False, b"hello\n")]
+        yield LogBlock.of([LogLine(task.service_id, task.node_id, task.id, START, False, b"hello\n")])
         raise Unavailable("the node went away")
 
     cluster.logs = broken

@@ -6,7 +6,7 @@ import aiohttp
 import pytest
 
 from core import errors
-from core.model import ContainerSpec, LogLine, ServiceSpec, TaskSpec
+from core.model import ContainerSpec, LogBlock, LogLine, ServiceSpec, TaskSpec
 from pyswarm.daemon.api.app import make_app
 from pyswarm.daemon.http.server import Server
 from pyswarm.daemon.node_api import InitRequest
@@ -46,7 +46,7 @@ async def test_interrupted_log_ends_with_the_error(session, manager):
     task = next(iter(manager.cluster.tasks.values()))
 
     async def broken(services, tasks, options):
-        yield [LogLine(task.service_id, task.node_id, task.id, 0, False, b"hello\n")]
+        yield LogBlock.of([LogLine(task.service_id, task.node_id, task.id, 0, False, b"hello\n")])
         raise errors.Unavailable("node vm2 does not answer")
 
     manager.cluster.logs = broken
@@ -61,7 +61,7 @@ async def test_interrupted_log_fails_the_command(manager, pyswarm, has_terminal)
     await manager.cluster.control.create_service(ServiceSpec("shell", task=TaskSpec(container=container)), b"shell")
 
     async def broken(services, tasks, options):
-        yield [LogLine(data=b"hello\n")]
+        yield LogBlock.of([LogLine(data=b"hello\n")])
         raise errors.Unavailable("node vm2 does not answer")
 
     manager.cluster.logs = broken
@@ -77,7 +77,7 @@ async def test_silent_log_ends_when_the_client_disconnects(session, manager):
         try:
             begun.set()
             await asyncio.Event().wait()
-            yield [LogLine()]
+            yield LogBlock.of([LogLine()])
         finally:
             ended.set()
 
@@ -96,7 +96,7 @@ async def test_endless_log_ends_when_the_client_disconnects(session, manager, mo
     async def endless():
         try:
             while True:
-                yield [LogLine("service", "node", "task", 0, False, b"x" * 60_000)]
+                yield LogBlock.of([LogLine("service", "node", "task", 0, False, b"x" * 60_000)])
         finally:
             ended.set()
 
@@ -113,7 +113,7 @@ async def test_endless_log_ends_when_the_client_disconnects(session, manager, mo
 async def test_followed_logs_end_when_the_daemon_stops(manager, tmp_path):
     async def silent(services, tasks, options):
         await asyncio.Event().wait()
-        yield [LogLine()]
+        yield LogBlock.of([LogLine()])
 
     manager.cluster.logs = silent
     path = tmp_path / "second.sock"

@@ -5,12 +5,19 @@ the agent stops.
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable, Collection, Sequence
+from collections.abc import AsyncGenerator, Callable, Collection, Iterable
 from dataclasses import dataclass, field
 
 from core.model import ContainerStatus, LogLine, LogOptions, NodeDescription, Platform, Resources, Task
 from worker.executor import Observed  # daemons of version 0.3.0 load this module too, and define it elsewhere
 from worker.task_errors import ExitError, TaskError, TemporaryError, UnhealthyError
+
+try:
+    from core.model.logs import LogBlock
+
+    as_batch = LogBlock.of
+except ImportError:  # up to version 0.6.0, whose daemons also run with this executor
+    as_batch = list
 
 
 @dataclass(frozen=True, slots=True)
@@ -194,13 +201,13 @@ class FakeController:
         if container is not None:
             _end(container.ended, 137)
 
-    async def logs(self, options: LogOptions) -> AsyncGenerator[Sequence[LogLine], None]:
+    async def logs(self, options: LogOptions) -> AsyncGenerator[Iterable[LogLine], None]:
         container = self._executor.containers.get(self._task_id)
         if container is None:
             return
         lines = [line for line in container.lines if (options.stderr if line.stderr else options.stdout)]
         lines = lines[max(0, len(lines) - options.tail) if options.tail >= 0 else 0 :]
-        yield [line for line in lines if line.timestamp >= options.since]
+        yield as_batch([line for line in lines if line.timestamp >= options.since])
         if options.follow:
             await asyncio.shield(container.ended)
 

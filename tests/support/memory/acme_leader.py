@@ -16,6 +16,7 @@ from core.model import (
     AcmeSettings,
     Certificate,
     CertificateSpec,
+    LogBlock,
     LogLine,
     LogOptions,
     SecretSpec,
@@ -126,8 +127,8 @@ class AcmeLeader(ControlWorld):
         status = failed if process.returncode else TaskStatus(state=TaskState.COMPLETE)
         await self.change(lambda tx: (stored := tx.task(task.id)) and tx.change(stored, status=status))
 
-    async def _logs(self, _: object, task_ids: Sequence[str], __: LogOptions) -> AsyncGenerator[list[LogLine], None]:
-        yield [LogLine(data=self._output[task_id]) for task_id in task_ids]
+    async def _logs(self, _: object, task_ids: Sequence[str], __: LogOptions) -> AsyncGenerator[LogBlock, None]:
+        yield LogBlock.of([LogLine(data=self._output[task_id]) for task_id in task_ids])
 
 
 @asynccontextmanager

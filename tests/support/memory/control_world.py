@@ -7,6 +7,7 @@ from core.clock import Clock
 from core.model import (
     ContainerSpec,
     EndpointSpec,
+    LogBlock,
     LogLine,
     LogOptions,
     Node,
@@ -104,10 +105,10 @@ class ControlWorld(OneManager):
 
     async def _logs(
         self, services: Sequence[str], tasks: Sequence[str], options: LogOptions
-    ) -> AsyncGenerator[list[LogLine], None]:
+    ) -> AsyncGenerator[LogBlock, None]:
         self.log_calls.append((services, tasks, options))
         if self.lines:
-            yield self.lines
+            yield LogBlock.of(self.lines)
 
 
 def make_spec(name: str = "web", *, ports: Sequence[PortConfig] = (), **fields: object) -> ServiceSpec:

@@ -16,6 +16,7 @@ from core.model import (
     ContainerStatus,
     Image,
     ImageStatus,
+    LogBlock,
     LogLine,
     LogOptions,
     Node,
@@ -170,11 +171,11 @@ class MemoryCluster:
 
     async def logs(
         self, service_ids: Sequence[str], task_ids: Sequence[str], options: LogOptions
-    ) -> AsyncGenerator[list[LogLine], None]:
+    ) -> AsyncGenerator[LogBlock, None]:
         self.log_options = options
         for line in self.lines:
             if line.service_id in service_ids or line.task_id in task_ids:
-                yield [line]
+                yield LogBlock.of([line])
 
     async def _respond(self) -> None:
         self.read_barriers += 1

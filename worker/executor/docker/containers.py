@@ -10,7 +10,7 @@ from pathlib import Path
 from core.errors import FailedPrecondition
 from core.linux.kernel_log import oom_kills
 from core.logs import logger
-from core.model import LogOptions, RunOptions, StatusCode, Task
+from core.model import LogBlock, LogOptions, RunOptions, StatusCode, Task
 from core.settings.service import settings_of
 from worker.engine.calls import EngineError, Object, ignoring, without_mount_options
 from worker.executor.containers import (
@@ -18,7 +18,6 @@ from worker.executor.containers import (
     PROBABLY_OUT_OF_MEMORY,
     Container,
     ContainerGone,
-    LogEntry,
     NewContainer,
     NoImage,
     Removed,
@@ -201,15 +200,13 @@ class DockerContainers(ContainerTable):
     async def why_unhealthy(self, container: Container) -> str:
         return why_unhealthy((await self._engine.inspect(container.id))["State"])
 
-    async def logs(
-        self, container: Container, task: Task, options: LogOptions
-    ) -> AsyncGenerator[Sequence[LogEntry], None]:
+    async def logs(self, container: Container, task: Task, options: LogOptions) -> AsyncGenerator[LogBlock, None]:
         async with (
             self._engine.logs(container.id, logs.parameters(options)) as chunks,
-            aclosing(logs.entries(chunks, has_terminal=task.spec.container.tty, details=options.details)) as entries,
+            aclosing(logs.blocks(chunks, has_terminal=task.spec.container.tty, details=options.details)) as blocks,
         ):
-            async for batch in entries:
-                yield batch
+            async for block in blocks:
+                yield block
 
     async def log_folders(self) -> Mapping[str, Path]:
         folder = Path((await self._engine.info())["DockerRootDir"], "containers")

@@ -11,19 +11,20 @@ from functools import lru_cache
 from typing import Any
 
 from core.clock import SECOND
-from core.docker.log_frames import STDERR, SYSTEM, FrameParser
-from core.model import LogOptions
-from worker.executor.containers import LogEntry
+from core.docker.log_frames import STDERR, STDOUT, SYSTEM, FrameParser
+from core.model.logs import LogBlock, LogOptions, LogSource
+from worker.executor.log_parts import LineJoiner
 from worker.task_errors import TaskError
 
-LONGEST = 64 << 10
-"""The limit for a line in bytes. Longer lines are yielded in pieces, because their newline may never come."""
 PART = 16 << 10
 """The length in bytes after which the engine splits a line."""
 _TIME = re.compile(rb"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9})\d*)?(Z|[+-]\d\d:\d\d) ()")
 """Matches a time in RFC 3339. The groups are the whole seconds, the decimals, the offset, and empty details."""
 _LONGEST_TIME = 48
 _TIME_AND_DETAILS = re.compile(_TIME.pattern.removesuffix(b"()") + rb"([^ ]*) ")
+
+_Message = tuple[int, tuple[bytes, ...], bytes]
+"""The number of the stream, the groups of the heading, and the text."""
 
 
 def parameters(options: LogOptions) -> dict[str, Any]:
@@ -39,34 +40,25 @@ def parameters(options: LogOptions) -> dict[str, Any]:
     }
 
 
-async def entries(
-    chunks: AsyncIterator[bytes], *, has_terminal: bool, details: bool
-) -> AsyncGenerator[list[LogEntry], None]:
-    """Yield the lines that each chunk of a log completes. Lines longer than `LONGEST` are yielded in pieces, each with
-    the line's time.
+async def blocks(chunks: AsyncIterator[bytes], *, has_terminal: bool, details: bool) -> AsyncGenerator[LogBlock, None]:
+    """Yield the lines that each chunk of a log completes. Very long lines are yielded in pieces, each with the line's
+    time.
 
     Raises TaskError with the engine's message if the engine cannot read the log.
     """
-    messages = _Terminal(details) if has_terminal else _Frames(details)
-    begun: dict[bool, LogEntry] = {}
-    """The incomplete line of each stream."""
+    parser = _Terminal(details) if has_terminal else _Frames(details)
+    joiner = LineJoiner()
     async for chunk in chunks:
-        lines = []
+        messages: list[_Message] = []
         try:
-            for message in messages.feed(chunk):
-                first = begun.pop(message.stderr, None)
-                line = first._replace(text=first.text + message.text) if first else message
-                if line.text.endswith(b"\n") or len(line.text) >= LONGEST:
-                    lines.append(line)
-                else:
-                    begun[line.stderr] = line
+            messages.extend(parser.feed(chunk))  # keeps the messages before an error
         except TaskError:
-            yield lines
+            yield joiner.feed(_block_of(messages))
             raise
-        if lines:
+        if lines := joiner.feed(_block_of(messages)):
             yield lines
-    if begun:
-        yield [line._replace(text=line.text + messages.rest()) for line in begun.values()]
+    if begun := joiner.finish():
+        yield LogBlock.of(line._replace(data=line.data + parser.rest()) for line in begun)
 
 
 class _Frames:
@@ -76,12 +68,12 @@ class _Frames:
         self._heading = _TIME_AND_DETAILS if details else _TIME
         self._frames = FrameParser()
 
-    def feed(self, chunk: bytes) -> Iterator[LogEntry]:
+    def feed(self, chunk: bytes) -> Iterator[_Message]:
         for stream, data in self._frames.feed(chunk):
             heading = None if stream == SYSTEM else self._heading.match(data)
             if heading is None:
                 raise _engine_error(data)
-            yield _entry(heading, stream == STDERR, data[heading.end() :])
+            yield stream, heading.groups(b""), data[heading.end() :]
 
     def rest(self) -> bytes:
         """Return nothing, because an incomplete frame cannot be parsed."""
@@ -94,19 +86,19 @@ class _Terminal:
     def __init__(self, details: bool) -> None:
         self._heading = _TIME_AND_DETAILS if details else _TIME
         self._buffer = bytearray()
-        self._line: LogEntry | None = None
-        """The first message of the current line."""
+        self._line: tuple[bytes, ...] | None = None
+        """The heading of the current line's first message."""
         self._missing = 0
         """The maximum number of bytes left in the current message."""
 
-    def feed(self, chunk: bytes) -> Iterator[LogEntry]:
+    def feed(self, chunk: bytes) -> Iterator[_Message]:
         self._buffer += chunk
         while (self._missing or self._begin()) and self._buffer:
             assert self._line is not None
             end = self._buffer.find(b"\n", 0, self._missing) + 1
             text = bytes(self._buffer[: end or self._missing])
             del self._buffer[: len(text)]
-            yield self._line._replace(text=text)
+            yield STDOUT, self._line, text
             self._missing = 0 if end else self._missing - len(text)
             if end:
                 self._line = None
@@ -122,7 +114,7 @@ class _Terminal:
         message continues.
         """
         if heading := self._heading.match(self._buffer):
-            self._line = self._line or _entry(heading, False, b"")
+            self._line = self._line or tuple(map(bytes, heading.groups(b"")))
             del self._buffer[: heading.end()]
         elif _TIME.match(self._buffer) or self._may_be_timestamp_prefix():
             return False
@@ -136,10 +128,18 @@ class _Terminal:
         return b"\n" not in self._buffer and (self._line is None or len(self._buffer) < _LONGEST_TIME)
 
 
-def _entry(heading: re.Match[bytes], stderr: bool, text: bytes) -> LogEntry:
-    whole, decimals, offset, details = heading.groups(b"")
-    timestamp = _nanoseconds(whole + offset) + int(decimals.ljust(9, b"0"))
-    return LogEntry(timestamp, stderr, text, details.decode(errors="replace"))
+def _block_of(messages: list[_Message]) -> LogBlock:
+    sources, timestamps, texts = [], [], []
+    for stream, (whole, decimals, offset, details), text in messages:
+        sources.append(_source(stream, details))
+        timestamps.append(_nanoseconds(whole + offset) + int(decimals.ljust(9, b"0")))
+        texts.append(text)
+    return LogBlock(sources, timestamps, texts)
+
+
+@lru_cache(maxsize=256)
+def _source(stream: int, details: bytes) -> LogSource:
+    return LogSource(stderr=stream == STDERR, details=details.decode(errors="replace"))
 
 
 @lru_cache(maxsize=256)

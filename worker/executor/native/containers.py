@@ -18,13 +18,12 @@ from core.faults import keep_running
 from core.files import make_private_folder
 from core.linux.cgroups import Cgroup
 from core.logs import logger
-from core.model import LogOptions, MountType, RunOptions, Task
+from core.model import LogBlock, LogOptions, MountType, RunOptions, Task
 from core.settings.defaults import grace_period
 from worker.executor.containers import (
     OUT_OF_MEMORY,
     Container,
     ContainerGone,
-    LogEntry,
     NewContainer,
     Running,
     StartError,
@@ -246,7 +245,7 @@ class NativeContainers:
         last = _own(container).health.log[-1]
         return unhealthy_error(last.exit_code, last.output)
 
-    def logs(self, container: Container, task: Task, options: LogOptions) -> AsyncGenerator[Sequence[LogEntry], None]:
+    def logs(self, container: Container, task: Task, options: LogOptions) -> AsyncGenerator[LogBlock, None]:
         return logs.read(_own(container), options)
 
     async def log_folders(self) -> Mapping[str, Path]:

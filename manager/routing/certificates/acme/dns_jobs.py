@@ -19,7 +19,7 @@ from core.model import (
     Certificate,
     ContainerSpec,
     FileTarget,
-    LogLine,
+    LogBlock,
     LogOptions,
     RestartCondition,
     RestartPolicy,
@@ -64,7 +64,7 @@ class Services(Protocol):
 
     def logs(
         self, service_refs: Sequence[str], task_refs: Sequence[str], options: LogOptions
-    ) -> AsyncGenerator[Sequence[LogLine], None]: ...
+    ) -> AsyncGenerator[LogBlock, None]: ...
 
 
 def record_of(name: str) -> str:
@@ -224,7 +224,7 @@ class DnsJobs:
             batches = self._services.logs((), (task_id,), LogOptions(tail=_LOG_LINES, omit_warnings=True))
             async with asyncio.timeout(_LOG_TIMEOUT), aclosing(batches):
                 async for batch in batches:
-                    data += b"".join(line.data for line in batch)
+                    data += b"".join(batch.texts)
         for reference in job.spec.task.container.secrets:
             if secret := self._store.secret(reference.secret_id):
                 # A secret can be one value, or a file of KEY=VALUE lines.

@@ -1,6 +1,6 @@
 """Logs of services and tasks."""
 
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from dataclasses import replace
 
@@ -9,7 +9,7 @@ from aiohttp import web
 from core.docker.log_frames import SYSTEM, error_text, framed
 from core.errors import InvalidArgument, NotFound, PyswarmError
 from core.logs import logger
-from core.model import LogLine, LogOptions, Task
+from core.model import LogBlock, LogOptions, Task
 from core.model.logs import matching
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import control, filters, flag, moment
@@ -51,7 +51,7 @@ async def task_logs(request: web.Request) -> web.StreamResponse:
 
 
 async def stream_log(
-    request: web.Request, batches: AsyncGenerator[Sequence[LogLine], None], is_raw: bool = False
+    request: web.Request, batches: AsyncGenerator[LogBlock, None], is_raw: bool = False
 ) -> web.StreamResponse:
     """Send the lines, each with a frame. `is_raw` omits the frames, as Docker does for containers with a terminal.
 

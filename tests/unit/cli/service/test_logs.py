@@ -19,12 +19,9 @@ def test_frames_are_parsed_from_chunks_of_any_size(frames, data):
 
 
 def test_log_line_is_split_into_its_parts():
-    assert split(b"2026-01-01T00:00:00Z a=b hello world\n", True) == LogLine(
-        "2026-01-01T00:00:00Z", "a=b", b"hello world\n"
-    )
-    assert split(b"a=b hello world\n", False) == LogLine("", "a=b", b"hello world\n")
-    assert split(b"a=b ", False) == LogLine("", "a=b", b"")
-    assert split(b"", True) == LogLine("", "", b"")
+    assert split(b"2026-01-01T00:00:00Z a=b hi you\n") == LogLine("2026-01-01T00:00:00Z", "a=b", b"hi you\n")
+    assert split(b"2026-01-01T00:00:00Z a=b ") == LogLine("2026-01-01T00:00:00Z", "a=b", b"")
+    assert split(b"") == LogLine("", "", b"")
 
 
 def test_details_other_than_ids_are_sorted():

@@ -1,10 +1,11 @@
 import pytest
 
-from core.model import LogOptions
-from worker.executor.containers import LogEntry
-from worker.executor.docker.logs import LONGEST, PART, entries, parameters
+from core.model import LogLine, LogOptions
+from worker.executor.docker.logs import PART, blocks, parameters
+from worker.executor.log_parts import LONGEST
 from worker.task_errors import TaskError
 
+NO_IDS = ("", "", "")
 NOON = 1_709_208_000 * 10**9
 
 
@@ -19,7 +20,7 @@ async def read(raw, size=1 << 20, has_terminal=False, details=False):
         for start in range(0, len(raw), size):
             yield raw[start : start + size]
 
-    return [entry async for batch in entries(chunks(), has_terminal=has_terminal, details=details) for entry in batch]
+    return [entry async for batch in blocks(chunks(), has_terminal=has_terminal, details=details) for entry in batch]
 
 
 RAW = (
@@ -32,9 +33,9 @@ RAW = (
 @pytest.mark.parametrize("size", [1, 7, len(RAW)])
 async def test_frames_are_parsed_in_chunks_of_any_size(size):
     assert await read(RAW, size) == [
-        LogEntry(NOON + 1, False, b"one\n"),
-        LogEntry(NOON + 500_000_000, True, b"two words \n"),
-        LogEntry(NOON + 10**9, False, b"\n"),
+        LogLine(*NO_IDS, NOON + 1, False, b"one\n"),
+        LogLine(*NO_IDS, NOON + 500_000_000, True, b"two words \n"),
+        LogLine(*NO_IDS, NOON + 10**9, False, b"\n"),
     ]
 
 
@@ -44,9 +45,9 @@ TERMINAL = b"2024-02-29T12:00:00.000000001Z one\r\n2024-02-29T12:00:00.5Z \r\n20
 @pytest.mark.parametrize("size", [1, 7, len(TERMINAL)])
 async def test_terminal_lines_are_parsed_in_chunks_of_any_size(size):
     assert await read(TERMINAL, size, has_terminal=True) == [
-        LogEntry(NOON + 1, False, b"one\r\n"),
-        LogEntry(NOON + 500_000_000, False, b"\r\n"),
-        LogEntry(NOON + 10**9, False, b"no end"),
+        LogLine(*NO_IDS, NOON + 1, False, b"one\r\n"),
+        LogLine(*NO_IDS, NOON + 500_000_000, False, b"\r\n"),
+        LogLine(*NO_IDS, NOON + 10**9, False, b"no end"),
     ]
 
 
@@ -61,7 +62,7 @@ async def test_terminal_lines_are_parsed_in_chunks_of_any_size(size):
 )
 async def test_times_with_any_offset_and_number_of_decimals_are_parsed(time, nanoseconds, has_terminal):
     raw = time + b" text\n"
-    entry = LogEntry(NOON + nanoseconds, False, b"text\n")
+    entry = LogLine(*NO_IDS, NOON + nanoseconds, False, b"text\n")
     assert await read(raw if has_terminal else frame(1, raw), has_terminal=has_terminal) == [entry]
 
 
@@ -83,7 +84,7 @@ async def test_parts_of_a_long_line_are_joined(has_terminal, details, size, rest
     messages = [headings[0] + b"x" * PART, headings[1] + b"x" * PART, headings[1] + rest]
     raw = b"".join(messages if has_terminal else [frame(2, message) for message in messages])
     text = b"x" * 2 * PART + rest
-    line = LogEntry(NOON + 500_000_000, not has_terminal, text, details.decode().strip())
+    line = LogLine(*NO_IDS, NOON + 500_000_000, not has_terminal, text, details.decode().strip())
     assert await read(raw, size, has_terminal, details=bool(details)) == [line]
 
 
@@ -91,20 +92,20 @@ async def test_parts_of_different_streams_are_joined_separately():
     time = b"2024-02-29T12:00:00Z "
     messages = [(1, b"out "), (2, b"err "), (1, b"put\n"), (2, b"or\n")]
     raw = b"".join(frame(stream, time + text) for stream, text in messages)
-    assert await read(raw) == [LogEntry(NOON, False, b"out put\n"), LogEntry(NOON, True, b"err or\n")]
+    assert await read(raw) == [LogLine(*NO_IDS, NOON, False, b"out put\n"), LogLine(*NO_IDS, NOON, True, b"err or\n")]
 
 
 @pytest.mark.parametrize("has_terminal", [False, True])
 async def test_line_without_an_end_is_yielded_in_pieces(has_terminal):
     message = b"2024-02-29T12:00:00Z " + b"x" * PART
     found = await read((message if has_terminal else frame(1, message)) * 10, has_terminal=has_terminal)
-    assert [len(entry.text) for entry in found] == [LONGEST, LONGEST, 2 * PART]
+    assert [len(entry.data) for entry in found] == [LONGEST, LONGEST, 2 * PART]
     assert {entry.timestamp for entry in found} == {NOON}
 
 
 async def test_long_line_in_a_single_part_is_complete():
     text = b"x" * (PART + 100) + b"\n"
-    assert await read(b"2024-02-29T12:00:00Z " + text, has_terminal=True) == [LogEntry(NOON, False, text)]
+    assert await read(b"2024-02-29T12:00:00Z " + text, has_terminal=True) == [LogLine(*NO_IDS, NOON, False, text)]
 
 
 def test_log_options_become_query_parameters():

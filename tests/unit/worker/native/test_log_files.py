@@ -12,16 +12,17 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from core.model import LogDriver, Task, TaskSpec
-from worker.executor.containers import LogEntry
+from core.model import LogBlock, LogDriver, LogLine, Task, TaskSpec
+from worker.executor.log_parts import LONGEST
 from worker.executor.native.folder import TaskFolder
 from worker.executor.native.logs.reading import MISSING, read_files
-from worker.executor.native.logs.records import LONGEST, Parser
+from worker.executor.native.logs.records import Parser
 from worker.executor.native.logs.rotation import Rotation
 from worker.executor.native.logs.settings import Limits, limits_of, monitor_options
 from worker.task_errors import TaskError
 
 TIME = b"2026-01-02T04:04:05.000000006+01:00"
+NO_IDS = ("", "", "")
 NANOSECONDS = 1767323045_000000006
 
 
@@ -61,7 +62,7 @@ class Writer:
         await rotation.check(1)
 
     async def read(self, tail: int = -1) -> list[bytes]:
-        return [line.text async for batch in read_files(self.folder.log, tail, None) for line in batch]
+        return [line.data async for batch in read_files(self.folder.log, tail, None) for line in batch]
 
 
 @pytest.fixture
@@ -71,10 +72,10 @@ def writer(tmp_path: Path) -> Iterator[Writer]:
     os.close(made.control)
 
 
-async def until(batches: AsyncIterator[list[LogEntry]], last: bytes) -> list[bytes]:
+async def until(batches: AsyncIterator[LogBlock], last: bytes) -> list[bytes]:
     lines: list[bytes] = []
     while last not in lines:
-        lines += (line.text for line in await anext(batches))
+        lines += (line.data for line in await anext(batches))
     return lines
 
 
@@ -83,17 +84,17 @@ def test_parts_of_a_line_are_joined_for_each_stream_whatever_the_chunks_are(size
     data = record(b"a") + record(b"x", b"stderr") + record(b"b\r\n") + record(b"\n") + record(b"y", b"stderr")
     parser = Parser()
     lines = [line for start in range(0, len(data), size) for line in parser.feed(data[start : start + size])]
-    assert lines == [LogEntry(NANOSECONDS, False, b"ab\r\n"), LogEntry(NANOSECONDS, False, b"\n")]
-    assert parser.finish() == [LogEntry(NANOSECONDS, True, b"xy")]
+    assert lines == [LogLine(*NO_IDS, NANOSECONDS, False, b"ab\r\n"), LogLine(*NO_IDS, NANOSECONDS, False, b"\n")]
+    assert list(parser.finish()) == [LogLine(*NO_IDS, NANOSECONDS, True, b"xy")]
 
 
 def test_line_without_an_end_comes_in_pieces() -> None:
     lines = Parser().feed(record(b"x" * 8192) * 17)
-    assert [len(line.text) for line in lines] == [LONGEST, LONGEST]
+    assert [len(line.data) for line in lines] == [LONGEST, LONGEST]
 
 
 def test_damaged_records_are_skipped() -> None:
-    assert [line.text for line in Parser().feed(b"\0" * 99 + b"\n" + TIME + b"\n" + record(b"a\n"))] == [b"a\n"]
+    assert [line.data for line in Parser().feed(b"\0" * 99 + b"\n" + TIME + b"\n" + record(b"a\n"))] == [b"a\n"]
 
 
 @pytest.mark.parametrize(
@@ -164,7 +165,7 @@ async def test_follower_gets_each_line_once_even_with_a_single_file(writer: Writ
         await writer.rotate(rotation)
     writer.write([b"last"])
     ended.set_result(0)
-    lines += [line.text async for batch in batches for line in batch]
+    lines += [line.data async for batch in batches for line in batch]
     assert lines == [*numbers(0, 50), b"last"]
 
 

@@ -9,7 +9,7 @@ import grpc
 import pytest
 
 from core.errors import InvalidArgument
-from core.model import LogLine, LogOptions
+from core.model import LogBlock, LogLine, LogOptions
 from core.transport.rpc import abort
 from proto import dispatcher_pb2 as pb
 from proto.dispatcher_pb2_grpc import DispatcherServicer, DispatcherStub, add_DispatcherServicer_to_server
@@ -41,10 +41,10 @@ class Task:
         self._lines = lines
         self.closed = asyncio.Event()
 
-    async def logs(self, options: LogOptions) -> AsyncGenerator[list[LogLine], None]:
+    async def logs(self, options: LogOptions) -> AsyncGenerator[LogBlock, None]:
         try:
             for number in range(self._lines):
-                yield [LogLine("service", "node", "a", number, False, b"x" * 10_000)]
+                yield LogBlock.of([LogLine("service", "node", "a", number, False, b"x" * 10_000)])
             await asyncio.Event().wait()
         finally:
             await asyncio.sleep(0)

@@ -9,8 +9,7 @@ from contextlib import aclosing
 from pathlib import Path
 from typing import Any
 
-from core.model import LogOptions
-from worker.executor.containers import LogEntry
+from core.model import LogBlock, LogLine, LogOptions
 from worker.executor.native.container import NativeContainer
 from worker.executor.native.logs.files import LogFile, open_files
 from worker.executor.native.logs.records import Parser, line_ends
@@ -23,7 +22,7 @@ _FIRST_PAUSE, _LAST_PAUSE = 0.01, 0.2
 """The shortest and the longest time in seconds between two checks for new output."""
 
 
-async def read(container: NativeContainer, options: LogOptions) -> AsyncGenerator[Sequence[LogEntry], None]:
+async def read(container: NativeContainer, options: LogOptions) -> AsyncGenerator[LogBlock, None]:
     """Yield the container's output in batches. Raises TaskError if it cannot be read."""
     if driver_of(container.task).name == NO_LOGS:
         raise TaskError("configured logging driver does not support reading")
@@ -32,13 +31,14 @@ async def read(container: NativeContainer, options: LogOptions) -> AsyncGenerato
         until = container.ended if options.follow else None
         async with aclosing(read_files(container.folder.log, options.tail, until)) as batches:
             async for batch in batches:
-                if lines := [line for line in batch if wanted[line.stderr] and line.timestamp >= options.since]:
+                rows = zip(batch.sources, batch.timestamps, strict=True)
+                if lines := batch.where([wanted[source.stderr] and at >= options.since for source, at in rows]):
                     yield lines
     except OSError as error:
         raise TaskError(str(error)) from error
 
 
-async def read_files(log: Path, tail: int, until: "asyncio.Future[Any] | None") -> AsyncGenerator[list[LogEntry], None]:
+async def read_files(log: Path, tail: int, until: "asyncio.Future[Any] | None") -> AsyncGenerator[LogBlock, None]:
     """Yield the last `tail` lines, or all if it is negative. With `until`, yield new lines until that is done."""
     files = deque[LogFile]()
     parser = Parser()
@@ -73,7 +73,7 @@ async def read_files(log: Path, tail: int, until: "asyncio.Future[Any] | None") 
                 finished.file.close()
                 position = 0
                 if files[0].number > finished.number + 1:
-                    yield [*parser.finish(), LogEntry(time.time_ns(), True, MISSING)]
+                    yield LogBlock.of([*parser.finish(), LogLine(timestamp=time.time_ns(), stderr=True, data=MISSING)])
             elif until is None or has_ended:
                 yield parser.finish()
                 return

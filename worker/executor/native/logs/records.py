@@ -9,11 +9,11 @@ from datetime import datetime
 from functools import lru_cache
 
 from core.clock import SECOND
-from worker.executor.containers import LogEntry
+from core.model.logs import LogBlock, LogSource
+from worker.executor.log_parts import LONGEST, LineJoiner
 
-LONGEST = 64 << 10
-"""Longer lines are returned in pieces, because their newline may never come."""
 _RECORD = re.compile(rb"^([-0-9T:]{19}\.\d{9}[+-]\d\d:\d\d) std(out|err) ([FP]) (.*\n)", re.MULTILINE)
+_SOURCES = {b"out": LogSource(), b"err": LogSource(stderr=True)}
 
 
 class Parser:
@@ -21,30 +21,25 @@ class Parser:
 
     def __init__(self) -> None:
         self._rest = b""
-        self._begun: dict[bool, LogEntry] = {}
-        """The incomplete line of each stream."""
+        self._joiner = LineJoiner()
 
-    def feed(self, chunk: bytes) -> list[LogEntry]:
+    def feed(self, chunk: bytes) -> LogBlock:
         """Return the lines that `chunk` completes."""
         data = self._rest + chunk
         end = data.rfind(b"\n") + 1
         self._rest = data[end:][-LONGEST:]
-        lines = []
-        for time, stream, kind, text in _RECORD.findall(data, 0, end):
-            is_stderr, is_last = stream == b"err", kind == b"F"
-            line = LogEntry(_nanoseconds(time), is_stderr, text if is_last else text[:-1])
-            if first := self._begun.pop(is_stderr, None):
-                line = first._replace(text=first.text + line.text)
-            if is_last or len(line.text) >= LONGEST:
-                lines.append(line)
-            else:
-                self._begun[is_stderr] = line
-        return lines
+        records = _RECORD.findall(data, 0, end)
+        parts = LogBlock(
+            [_SOURCES[stream] for _, stream, _, _ in records],
+            [_nanoseconds(time) for time, _, _, _ in records],
+            [text if kind == b"F" else text[:-1] for _, _, kind, text in records],
+        )
+        return self._joiner.feed(parts)
 
-    def finish(self) -> list[LogEntry]:
+    def finish(self) -> LogBlock:
         """Return the lines that have no end yet, and forget them."""
-        lines, self._begun, self._rest = sorted(self._begun.values()), {}, b""
-        return lines
+        self._rest = b""
+        return LogBlock.of(sorted(self._joiner.finish()))
 
 
 def line_ends(data: bytes) -> list[int]:

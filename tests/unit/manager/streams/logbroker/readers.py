@@ -6,7 +6,8 @@ from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass, field
 
 from core.errors import Unavailable
-from core.model import LogLine, LogOptions
+from core.model import LogBlock, LogLine, LogOptions
+from core.transport.log_messages import read_lines, write_block
 from proto import dispatcher_pb2 as pb
 from tests.support.memory.leading import FakeAgent, Leader
 
@@ -29,7 +30,7 @@ class Reader:
             await self.job
         return self.texts
 
-    async def run(self, lines: AsyncIterator[list[LogLine]]) -> None:
+    async def run(self, lines: AsyncIterator[LogBlock]) -> None:
         try:
             async with aclosing(lines) as log:  # type: ignore[type-var]
                 async for batch in log:
@@ -56,4 +57,6 @@ def line(task_id: str, text: str, timestamp: int = 1) -> pb.LogLine:
 
 
 def respond(agent: FakeAgent, request: pb.LogSubscription, *lines: pb.LogLine, **more: object) -> pb.PublishLogsRequest:
-    return pb.PublishLogsRequest(session_id=agent.session_id, subscription_id=request.id, lines=lines, **more)  # type: ignore[arg-type]
+    response = pb.PublishLogsRequest(session_id=agent.session_id, subscription_id=request.id, **more)  # type: ignore[arg-type]
+    write_block(read_lines(lines), response.block)
+    return response

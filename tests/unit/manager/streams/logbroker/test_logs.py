@@ -11,7 +11,7 @@ import pytest
 
 from core.clock import SECOND
 from core.errors import InvalidArgument
-from core.model import LogLine, LogOptions, Node, NodeDescription, Service, Task, TaskState
+from core.model import LogBlock, LogLine, LogOptions, Node, NodeDescription, Service, Task, TaskState
 from manager.streams.logbroker.order import MAX_BYTES
 from manager.streams.logbroker.part import NodePart
 from manager.streams.logbroker.subscription import LineBuffer, Timeouts
@@ -283,6 +283,25 @@ async def test_lines_that_were_not_requested_from_the_node_are_refused() -> None
                 await one.publish(respond(one, pb.LogSubscription(id="nonsense"), line("a", "lost")))
 
 
+@pytest.mark.parametrize(
+    "columns",
+    [
+        {"source_indexes": [1], "timestamps": [1], "texts": [b"a"]},
+        {"source_indexes": [0], "timestamps": [], "texts": [b"a"]},
+        {"source_indexes": [], "timestamps": [1], "texts": [b"a"]},
+    ],
+)
+async def test_malformed_block_is_refused_and_the_reader_is_warned(columns: dict) -> None:
+    async with leading(prepare=web) as leader, leader.agent("n1") as one:
+        await one.welcomed()
+        async with reading(leader, None, "a") as reader:
+            response = respond(one, await one.next("logs"))
+            response.block.CopyFrom(pb.LogBlock(sources=[pb.LogSource(task_id="a")], **columns))
+            with pytest.raises(InvalidArgument, match="malformed LogBlock"):
+                await one.publish(response)
+            assert await reader.end() == ["warning: incomplete log from node host: its log stream was interrupted"]
+
+
 async def test_lines_are_refused_after_the_reader_has_stopped() -> None:
     async with leading(prepare=web) as leader, leader.agent("n1") as one:
         await one.welcomed()
@@ -308,8 +327,8 @@ async def test_open_stream_ends_when_the_reader_stops() -> None:
 
 async def test_nodes_wait_while_the_buffer_is_full() -> None:
     buffer = LineBuffer(max_bytes=10)
-    await buffer.put([LogLine(data=b"first")], 100)
-    blocked = [asyncio.create_task(buffer.put([LogLine(data=data)], 6)) for data in (b"second", b"third")]
+    await buffer.put(LogBlock.of([LogLine(data=b"first")]), 100)
+    blocked = [asyncio.create_task(buffer.put(LogBlock.of([LogLine(data=data)]), 6)) for data in (b"second", b"third")]
     await asyncio.sleep(0)
     assert [got.data for got in buffer.take()] == [b"first"]
     await blocked[0]
@@ -317,11 +336,11 @@ async def test_nodes_wait_while_the_buffer_is_full() -> None:
     assert not blocked[1].done()
     assert [got.data for got in buffer.take()] == [b"second"]
     await blocked[1]
-    waiting = asyncio.create_task(buffer.put([], 6))
+    waiting = asyncio.create_task(buffer.put(LogBlock(), 6))
     await asyncio.sleep(0)
     buffer.close()
     await waiting
-    assert buffer.take() == []
+    assert not buffer.take()
 
 
 async def test_warning_names_a_removed_node_by_its_id() -> None:

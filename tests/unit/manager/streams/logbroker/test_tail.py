@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from core.model import LogLine, LogOptions, Task, TaskState
+from core.model import LogBlock, LogLine, LogOptions, Task, TaskState
 from manager.streams.logbroker.tail import LONGEST_TAIL, ReplicaTail
 from tests.support.memory.leading import FakeAgent, Leader, leading, make_service, make_task
 from tests.support.waiting import eventually
@@ -16,9 +16,9 @@ OLD, NEW = [line("old", "crash 1", 1), line("old", "crash 2", 2)], [line("new", 
 
 def shown(tasks: list[Task], writers: str, tail: int) -> str:
     """Return which lines remain. Each letter of `writers` is a line of the task with this id; all lines are alike."""
-    lines = [LogLine(task_id=task_id) for task_id in writers]
+    lines = LogBlock.of(LogLine(task_id=task_id) for task_id in writers)
     limit = ReplicaTail(tasks, tail)
-    limit.count(item for item in lines if item.task_id in limit.task_ids)
+    limit.count(LogBlock.of(item for item in lines if item.task_id in limit.task_ids))
     return "".join(item.task_id for item in limit.without_surplus(lines))
 
 

@@ -1,7 +1,6 @@
 """Warnings about DNS names that belong to several services or containers."""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from functools import cache
 from typing import NamedTuple
 
 from core.model import NetworkReference, Service, ServiceSpec
@@ -37,20 +36,13 @@ def of_specs(view: View, specs: Sequence[ServiceSpec]) -> list[str]:
     if not any(spec.task.networks for spec in specs):
         return []
 
-    @cache
-    def names_in(network: str) -> _Owners:
-        found: dict[str, set[_Owner]] = {}
-        for owner, names in _members(view, specs, network):
-            for name in filter(None, names):
-                found.setdefault(name.lower(), set()).add(owner)
-        return found
-
+    shared_names = _shared_names(view, specs)
     warnings = []
     for spec in specs:
         team = team_of(view, spec.name)
         by_name: dict[str, dict[str, Collection[_Owner]]] = {}
         for network in sorted(_network_name(view, reference) for reference in spec.task.networks):
-            for name, owners in names_in(network).items():
+            for name, owners in shared_names[network].items():
                 # A team does not learn the names of others.
                 if known := {owner for owner in owners if team is None or is_own(team.spec, owner.name)}:
                     by_name.setdefault(name, {})[network] = known
@@ -59,6 +51,25 @@ def of_specs(view: View, specs: Sequence[ServiceSpec]) -> list[str]:
         if more := len(found[_MAX_WARNINGS:]):
             warnings.append(f"the networks of {spec.name} have {more} more ambiguous {pluralize(more, 'name')}")
     return list(dict.fromkeys(warnings))
+
+
+def _shared_names(view: View, specs: Sequence[ServiceSpec]) -> dict[str, _Owners]:
+    """Return the owners of names, for each network of the specs.
+
+    A name with a single owner in all these networks is left out. Otherwise each spec would examine all other specs.
+    """
+    networks = {_network_name(view, reference) for spec in specs for reference in spec.task.networks}
+    in_network: dict[str, dict[str, set[_Owner]]] = {network: {} for network in networks}
+    anywhere: dict[str, set[_Owner]] = {}
+    for network in networks:
+        for owner, names in _members(view, specs, network):
+            for name in filter(None, names):
+                in_network[network].setdefault(name.lower(), set()).add(owner)
+                anywhere.setdefault(name.lower(), set()).add(owner)
+    return {
+        network: {name: owners for name, owners in found.items() if len(anywhere[name]) > 1}
+        for network, found in in_network.items()
+    }
 
 
 def _warnings(client: _Owner, name: str, by_network: _Owners) -> Iterator[str]:

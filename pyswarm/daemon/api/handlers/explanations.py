@@ -45,6 +45,9 @@ async def list_findings(request: web.Request) -> web.StreamResponse:
     found, own = await findings_of(cluster, of_services, request.get(WHOLE_VIEW))
     if not of_services:
         found += _of_own_disk(node_of(request).status(), found)
+    if wanted.get("subject") and not flag(request, "gaps"):
+        # An inspection keeps a finding's subject, and may wait for a node.
+        own = list(filter(finding_filter({"subject": wanted["subject"]}), own))
     inspected = await with_diagnostics(own, cluster, node_of(request).streams())
     shown = list(filter(matches, merged([*found, *inspected])))
     if flag(request, "gaps"):

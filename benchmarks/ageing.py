@@ -1,4 +1,4 @@
-"""Plays a year of use on one server, with this version and with version 0.5.0. It prints JSON.
+"""Plays a year of use on one server, with this version and with version 0.6.0. It prints JSON.
 
 The daemon and the commands are real, and containers and networks are simulated. There are no routes.
 
@@ -6,7 +6,8 @@ Ten stacks of five services get 2,000 deployments, each with a changed config. M
 200 previews come and go, 200 commands time out, and a dashboard is open. The daemon is measured on the first day,
 after each half, and after a restart.
 
-Run it with `python -m benchmarks.ageing`. Times are the daemon's CPU times.
+Run it with `python -m benchmarks.ageing`. Times are the daemon's CPU times. `growth` is the difference between the end
+and the first day.
 """
 
 import argparse
@@ -32,7 +33,7 @@ from pyswarm.common import api
 from tests.support.commands.pyswarm_here import pyswarm
 from tests.support.ports import free_port
 from tests.support.processes.engineless_daemon import JOB_IMAGE, OVERLAY_HOST
-from tests.support.servers.versions import PROJECT, RELEASE_0_5, Daemon, unpack
+from tests.support.servers.versions import PROJECT, RELEASE_0_6, Daemon, unpack
 from tests.support.waiting import wait_for
 
 DAYS = 200
@@ -230,6 +231,7 @@ async def _play(server: Server, days_of_half: int) -> dict[str, Figures]:
                 await asyncio.gather(asyncio.to_thread(server.play_day), asyncio.to_thread(server.run_jobs))
         found[moment] = await asyncio.to_thread(server.measure)
     found["restarted"] = await asyncio.to_thread(restarted)
+    found["growth"] = {name: round(value - found["first_day"][name], 1) for name, value in found["end"].items()}
     return found
 
 
@@ -239,7 +241,7 @@ def main() -> None:
     parser.add_argument("--only", action="append", choices=("released", "current"))
     options = parser.parse_args()
     with TemporaryDirectory() as folder:
-        sources = {"released": unpack(RELEASE_0_5, Path(folder)), "current": PROJECT}
+        sources = {"released": unpack(RELEASE_0_6, Path(folder)), "current": PROJECT}
         results = {name: asyncio.run(play(sources[name], options.scale)) for name in options.only or sources}
     publish("ageing", results)
 

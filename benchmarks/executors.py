@@ -55,13 +55,12 @@ def update(target: Target) -> float:
 
 
 def memory(target: Target) -> dict[str, float]:
-    """Return the MB of all daemons and monitors of a worker, without tasks and with 50 idle ones."""
+    """Return the MB of all daemons and monitors of a worker with 50 idle tasks."""
     api, host = target.api(target.leader()), target.lab.host("w1")
-    without = megabytes(all_pids(host))
     service = target.create(api, "idle", MANY, Placement={"Constraints": [f"node.hostname=={host.name}"]})
     target.wait(lambda: target.running(api, service) == MANY, pause=0.5)
     time.sleep(10)
-    found = {"without_tasks": without, "with_tasks": megabytes(all_pids(host))}
+    found = {"with_tasks": megabytes(all_pids(host))}
     _remove(target, service, _IDLE_SECONDS)
     return found
 

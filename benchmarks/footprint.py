@@ -1,12 +1,16 @@
-"""Measures one idle server with 25 containers: with this version, with version 0.5.0, and with Docker Swarm.
+"""Measures one idle server with 25 containers. `python -m benchmarks.footprint` prints JSON. It needs root.
+
+  current   this version with the Docker Engine
+  native    this version with the native executor
+  released  version 0.6.0 with the Docker Engine
+  swarm     Docker Swarm
 
 pyswarm also has ten routes and the gateway, which Docker Swarm lacks. The containers themselves do not count, except
-for the router. `python -m benchmarks.footprint` prints JSON. It needs root.
+for the router. `own` figures are those of pyswarm's processes, and `all` adds the engine or the monitors.
 """
 
 import argparse
 import time
-from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -14,17 +18,18 @@ from tempfile import TemporaryDirectory
 import psutil
 
 from benchmarks.report import publish, report_progress
-from benchmarks.target import DockerSwarm, Target, all_pids, megabytes
+from benchmarks.target import DockerSwarm, Target, all_pids, cpu_seconds, megabytes
 from benchmarks.versions import FromSource
 from core.model.routes import Route
 from core.settings.routes import ROUTER_NAME, route_labels
 from tests.support.lab.cluster import SERVE, new_hosts
-from tests.support.servers.versions import PROJECT, RELEASE_0_5, unpack
+from tests.support.servers.versions import PROJECT, RELEASE_0_6, unpack
 
 SERVICES, ROUTES = 25, 10
 SECONDS = 60.0
 """The time of the measurement, and of the rest before it."""
-_OWN_COMMANDS = ("pyswarm daemon", "ingress.relay", "pyswarm.gateway")
+_GATEWAY = "pyswarm.gateway"
+_OWN_COMMANDS = ("pyswarm daemon", "ingress.relay", _GATEWAY)
 
 
 def fill(target: Target) -> None:
@@ -35,15 +40,6 @@ def fill(target: Target) -> None:
         api.post("/services/create", {"Name": f"site{number}", "Labels": route_labels(routes), "TaskTemplate": task})
     for number in range(SERVICES):
         target.wait(lambda name=f"site{number}": target.running(api, name), pause=1)
-
-
-def cpu_seconds(pids: Collection[int]) -> float:
-    """Return the CPU time of the processes, and of the programs that they have run."""
-    total = 0.0
-    for pid in pids:
-        with suppress(psutil.NoSuchProcess):  # a short command of a daemon
-            total += sum(psutil.Process(pid).cpu_times()[:4])
-    return total
 
 
 def at_rest(target: Target) -> dict[str, float]:
@@ -61,13 +57,15 @@ def at_rest(target: Target) -> dict[str, float]:
     for name, pids in groups.items():
         figures[f"{name}_cpu_percent"] = 100 * (cpu_seconds(pids) - before[name]) / SECONDS
         figures[f"{name}_mb"] = megabytes(pids)
+    gateway = {pid for pid, command in host.processes().items() if _GATEWAY in command}
+    figures["without_gateway_mb"] = megabytes(groups["all"] - gateway)
     report_progress(f"{target.name}, with {len(own)} processes of pyswarm: {figures}")
     return figures
 
 
-def measure(source: Path | None) -> dict[str, float]:
+def measure(source: Path | None, is_native: bool) -> dict[str, float]:
     """Measure the code in the folder `source`, or Docker Swarm."""
-    with new_hosts(managers=1, workers=0) as cluster:
+    with new_hosts(managers=1, workers=0, native=["m1"] if is_native else []) as cluster:
         target = DockerSwarm(cluster.lab) if source is None else FromSource(cluster, source)
         fill(target)
         if source is not None:
@@ -78,11 +76,12 @@ def measure(source: Path | None) -> dict[str, float]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--only", action="append", choices=("current", "released", "swarm"))
+    parser.add_argument("--only", action="append", choices=("current", "native", "released", "swarm"))
     options = parser.parse_args()
     with TemporaryDirectory() as folder:
-        sources = {"current": PROJECT, "released": unpack(RELEASE_0_5, Path(folder)), "swarm": None}
-        publish("footprint", {name: measure(sources[name]) for name in options.only or sources})
+        sources = {"current": PROJECT, "native": PROJECT, "released": unpack(RELEASE_0_6, Path(folder)), "swarm": None}
+        results = {name: measure(sources[name], is_native=name == "native") for name in options.only or sources}
+    publish("footprint", results)
 
 
 if __name__ == "__main__":

@@ -19,10 +19,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from benchmarks.footprint import cpu_seconds
 from benchmarks.report import figures_in_turns, publish, report_progress
 from benchmarks.routes import BACKEND, requests_per_second
-from benchmarks.target import DockerSwarm, Target, engine_of
+from benchmarks.target import DockerSwarm, Target, cpu_seconds, engine_of
 from benchmarks.versions import FromSource
 from core.settings.routes import ROUTER_NAME
 from pyswarm.tools.dev import Host

@@ -1,51 +1,56 @@
-"""Fills the template of the performance page with the results of benchmarks. This module does no I/O.
+"""Fills the template of the performance page with the figures of benchmarks. This module does no I/O.
 
 `{cluster.one_replica.pyswarm.running_s.median}` stands for a figure: the name of the run, and the keys that lead to the
-figure in its results. `{date}`, `{kernel}`, `{python}` and `{cpus}` describe the measurement.
+figure in its results. `{dates}`, `{kernel}`, `{python}`, `{docker}` and `{cpus}` describe the measurements.
 """
 
 import re
 from collections.abc import Mapping
-from datetime import datetime, timedelta
-from typing import Any
+from typing import Any, TypedDict
 
 _PLACEHOLDER = re.compile(r"\{([^{}]+)\}")
 _HEADLINES = re.compile(r"<!-- figures: begin -->.*?<!-- figures: end -->", re.DOTALL)
-_SECTION_START = re.compile(r"^(?=## )", re.MULTILINE)
-_LONGEST_MEASUREMENT = timedelta(hours=6)
 
 
 class FigureError(Exception):
-    """The results are incomplete, or do not belong together."""
+    """A figure is missing, or has no place."""
 
 
-def render(template: str, reports: Mapping[str, Any]) -> str:
-    """Return the page. `reports` has the JSON that each run has printed."""
-    about = _describe(reports)
-    return _PLACEHOLDER.sub(lambda found: str(about.get(found[1]) or _figure(reports, found[1])), template)
+class Record(TypedDict):
+    """What the page shows of one run."""
+
+    date: str
+    machine: dict[str, Any]
+    figures: dict[str, str]
+    """The rounded figures, by their placeholders."""
 
 
-def runs_in_section(template: str, heading: str) -> set[str]:
-    """Return the runs whose figures a section has. Raises FigureError if the section cannot be renewed alone."""
-    section = _sections(template).get(heading)
-    if section is None:
-        raise FigureError(f"the template has no section {heading!r}")
-    if "{date}" not in section:
-        raise FigureError(f"the section {heading!r} would differ from the page's date: add {{date}} to its text")
-    return {path.partition(".")[0] for path in _PLACEHOLDER.findall(section) if "." in path}
+def placeholders(template: str, run: str) -> list[str]:
+    return [path for path in _PLACEHOLDER.findall(template) if path.startswith(f"{run}.")]
 
 
-def with_section(page: str, template: str, heading: str, reports: Mapping[str, Any]) -> str:
-    """Return the page with one section renewed or added. The other sections keep their figures."""
-    templates = _sections(template)
-    sections = _sections(page)
-    sections[heading] = render(templates[heading], reports)
-    return "".join(sections.get(name, "") for name in templates)
+def record_of(template: str, run: str, report: Mapping[str, Any]) -> Record:
+    """Return the figures that the template needs from a run's JSON. Raises FigureError if one is missing."""
+    figures = {path: _figure(report["results"], path) for path in placeholders(template, run)}
+    return Record(date=report["at"].partition("T")[0], machine=report["machine"], figures=figures)
 
 
-def _sections(text: str) -> dict[str, str]:
-    """Return the introduction and the sections, by their headings."""
-    return {section.partition("\n")[0].lstrip("# "): section for section in _SECTION_START.split(text)}
+def render(template: str, records: Mapping[str, Record]) -> str:
+    """Return the page. A table's row is left out until all its figures are measured.
+
+    Raises FigureError if a figure outside a table is missing.
+    """
+    values = _describe(records)
+    for record in records.values():
+        values |= record["figures"]
+    lines = []
+    for line in template.splitlines(keepends=True):
+        missing = [path for path in _PLACEHOLDER.findall(line) if path not in values]
+        if not missing:
+            lines.append(_PLACEHOLDER.sub(lambda found: values[found[1]], line))
+        elif not line.startswith("|"):
+            raise FigureError(f"{missing[0]} was not measured: run its benchmark")
+    return "".join(lines)
 
 
 def with_headlines(readme: str, page: str) -> str:
@@ -56,25 +61,23 @@ def with_headlines(readme: str, page: str) -> str:
     return _HEADLINES.sub(lambda _: tables.pop(0), readme)
 
 
-def _describe(reports: Mapping[str, Any]) -> dict[str, Any]:
-    if not reports:
-        raise FigureError("no benchmark has results")
-    times = [datetime.fromisoformat(report["at"]) for report in reports.values()]
-    machine, *others = (report["machine"] for report in reports.values())
-    if max(times) - min(times) > _LONGEST_MEASUREMENT or any(other != machine for other in others):
-        raise FigureError("the results are from different days or machines: run all benchmarks, without --resume")
-    return {"date": min(times).date().isoformat(), **machine}
+def _describe(records: Mapping[str, Record]) -> dict[str, str]:
+    """Return the dates and the machine. If runs differ in a property of the machine, name all its values."""
+    dates = sorted(record["date"] for record in records.values())
+    found: dict[str, set[str]] = {"dates": {*dates[:1], *dates[-1:]}}
+    for record in records.values():
+        for key, value in record["machine"].items():
+            found.setdefault(key, set()).add(str(value))
+    return {key: (" to " if key == "dates" else " or ").join(sorted(values)) for key, values in found.items()}
 
 
-def _figure(reports: Mapping[str, Any], path: str) -> str:
-    name, *keys = path.split(".")
+def _figure(results: Any, path: str) -> str:
     try:
-        value = reports[name]["results"]
-        for key in keys:
-            value = value[key]
+        for key in path.split(".")[1:]:
+            results = results[key]
     except KeyError:
-        raise FigureError(f"{path} was not measured: delete .benchmarks/{name}.json, and use --resume") from None
-    return rounded(value)
+        raise FigureError(f"{path} was not measured") from None
+    return rounded(results)
 
 
 def rounded(value: float) -> str:

@@ -2,6 +2,8 @@
 
 `python -m benchmarks.raft [--dir FOLDER] [--peer etcd|none] [--rounds 5] [--seconds 4] [--kills 20] [--only NAME]...`
 prints JSON. Each write has 1 KiB. `ratio` is pyswarm's figure divided by etcd's figure.
+
+Clients write over gRPC. Callers inside write from the leader's own process, as in a manager; etcd has no such figures.
 """
 
 import argparse
@@ -16,7 +18,7 @@ from typing import Any
 
 from benchmarks.raft_etcd import Etcd
 from benchmarks.raft_machines import Pairs, Tasks
-from benchmarks.raft_measures import Found, catch_up, fail_over, hold, idle, throughput
+from benchmarks.raft_measures import Found, catch_up, fail_over, hold, idle, throughput, throughput_inside
 from benchmarks.raft_member import PyswarmLog
 from benchmarks.raft_target import Target
 from benchmarks.report import publish, report_progress
@@ -105,10 +107,15 @@ def has_peer(wanted: str) -> bool:
 
 async def measure(options: argparse.Namespace, folder: Path) -> dict[str, Any]:
     one, many = (partial(throughput, clients=clients, seconds=options.seconds) for clients in (1, 32))
+    inside = {
+        name: partial(throughput_inside, callers=callers, seconds=options.seconds)
+        for name, callers in (("one_caller_inside", 1), ("many_callers_inside", 32))
+    }
     parts: dict[str, tuple[Measure, int]] = {
         "idle": (idle, 1),
         "one_client": (one, options.rounds),
         "many_clients": (many, options.rounds),
+        **{name: (measured, options.rounds) for name, measured in inside.items()},
         "catch_up": (catch_up, 3),
         "fail_over": (fail_over, options.kills),
     }
@@ -122,7 +129,7 @@ async def measure(options: argparse.Namespace, folder: Path) -> dict[str, Any]:
                 await target.form()
             for name, (measured, rounds) in wanted.items():
                 report_progress(name)
-                results[name] = await measure_alternately(targets, measured, rounds)
+                results[name] = await measure_alternately(targets[:1] if name in inside else targets, measured, rounds)
         finally:
             for target in targets:
                 target.stop()

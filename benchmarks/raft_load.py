@@ -4,7 +4,7 @@ import asyncio
 import multiprocessing
 import os
 import time
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from multiprocessing.connection import Connection
 
@@ -80,16 +80,21 @@ def _run(endpoint: Endpoint, clients: int, seconds: float, results: Connection) 
 
 
 async def _load(endpoint: Endpoint, clients: int, seconds: float) -> Sequence[Commit]:
-    commits: list[Commit] = []
     async with endpoint.channel() as channel:
         put: Call = channel.unary_unary(endpoint.method)
-        until = time.monotonic() + seconds
+        return await write_for(seconds, clients, lambda request: put(request, timeout=_TIMEOUT))
 
-        async def client(number: int) -> None:
-            while (begin := time.monotonic()) < until:
-                await put(put_request(number % _KEYS), timeout=_TIMEOUT)
-                commits.append((begin, time.monotonic()))
-                number += clients
 
-        await asyncio.gather(*map(client, range(clients)))
+async def write_for(seconds: float, clients: int, put: Callable[[bytes], Awaitable[object]]) -> Sequence[Commit]:
+    """Let each client call `put` again as soon as its last call has returned. Return the commits."""
+    commits: list[Commit] = []
+    until = time.monotonic() + seconds
+
+    async def client(number: int) -> None:
+        while (begin := time.monotonic()) < until:
+            await put(put_request(number % _KEYS))
+            commits.append((begin, time.monotonic()))
+            number += clients
+
+    await asyncio.gather(*map(client, range(clients)))
     return commits

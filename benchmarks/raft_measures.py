@@ -32,6 +32,16 @@ Found = dict[str, float]
 async def throughput(target: Target, clients: int, seconds: float) -> Found:
     """Measure commits per second and their latency."""
     commits = await Load(target.endpoint(await target.leader()), clients, seconds + _WARM_UP).commits()
+    return _rate_and_latency(commits)
+
+
+async def throughput_inside(target: Target, callers: int, seconds: float) -> Found:
+    """Measure the same with callers in the leader's process, so without a gRPC call for each write."""
+    assert isinstance(target, PyswarmLog)
+    return _rate_and_latency(await target.write_inside(await target.leader(), callers, seconds + _WARM_UP))
+
+
+def _rate_and_latency(commits: Sequence[Commit]) -> Found:
     begin = commits[0][0] + _WARM_UP
     counted = [commit for commit in commits if commit[0] >= begin]
     duration = max(answered for _, answered in counted) - begin

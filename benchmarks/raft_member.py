@@ -4,7 +4,7 @@ import json
 import multiprocessing
 import secrets
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from multiprocessing.process import BaseProcess
 from pathlib import Path
@@ -14,10 +14,10 @@ import grpc
 
 from benchmarks.agents import Authority
 from benchmarks.raft_holds import Holds
-from benchmarks.raft_load import Endpoint
+from benchmarks.raft_load import Call, Commit, Endpoint, write_for
 from benchmarks.raft_machines import Machine, Pairs
-from benchmarks.raft_target import HOST, MEMBERS, Target, free_port
-from core.errors import PyswarmError
+from benchmarks.raft_target import HOST, MEMBERS, TIMEOUT, Target, free_port
+from core.errors import PyswarmError, Unavailable
 from core.event_loop import run_on_event_loop
 from core.ids import new_id
 from core.interpreter import tune_interpreter
@@ -95,6 +95,16 @@ class PyswarmLog(Target):
         holds: dict[str, float] = json.loads(await self.ask(member, f"/{_SERVICE}/Holds"))
         return holds
 
+    async def write_inside(self, member: int, callers: int, seconds: float) -> Sequence[Commit]:
+        """Let callers in the member's process write, as a manager's do. Raises Unavailable if a write fails."""
+        async with self.endpoint(member).channel() as channel:
+            call: Call = channel.unary_unary(f"/{_SERVICE}/WriteInside")
+            try:
+                response = await call(json.dumps([seconds, callers]).encode(), timeout=TIMEOUT)
+            except grpc.aio.AioRpcError as error:
+                raise Unavailable(str(error.details())) from None
+        return [(asked, answered) for asked, answered in json.loads(response)]
+
     def snapshot_time(self, member: int) -> int:
         """Return the time of a member's latest snapshot in nanoseconds, or 0 if there is none."""
         path = self._settings[member].folder / "snapshot"
@@ -150,13 +160,18 @@ def _handler(node: RaftNode, machine: Machine, holds: Holds | None) -> grpc.Gene
             await abort(context, error)
         return b""
 
+    async def write_inside(request: bytes, context: Context) -> bytes:
+        seconds, callers = json.loads(request)
+        commits = await write_for(seconds, callers, lambda entry: put(entry, context))
+        return json.dumps(commits).encode()
+
     async def status(request: bytes, context: Context) -> bytes:
         return json.dumps([node.leadership.is_leader, node.applied, machine.count()]).encode()
 
     async def take_holds(request: bytes, context: Context) -> bytes:
         return json.dumps(holds.take() if holds else {}).encode()
 
-    handlers: dict[str, Any] = {"Put": put, "Status": status, "Holds": take_holds}
+    handlers: dict[str, Any] = {"Put": put, "WriteInside": write_inside, "Status": status, "Holds": take_holds}
     methods: dict[str, grpc.RpcMethodHandler[bytes, bytes]] = {
         name: grpc.unary_unary_rpc_method_handler(handler) for name, handler in handlers.items()
     }

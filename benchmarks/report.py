@@ -3,11 +3,16 @@
 import json
 import os
 import platform
+import re
+import shutil
 import statistics
+import subprocess
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any, TypeVar
+
+from pyswarm.tools.dev.host import OTHER_ENGINE
 
 T = TypeVar("T")
 
@@ -63,9 +68,21 @@ def _compare(found: Mapping[str, Sequence[float]], unit: str) -> dict[str, Any]:
 
 def publish(benchmark: str, results: Any) -> None:
     machine = {"kernel": platform.release(), "python": platform.python_version(), "cpus": _cpus()}
+    if docker := _engine_version():
+        machine["docker"] = docker
     now = datetime.now(UTC).isoformat(timespec="seconds")
     print(json.dumps({"benchmark": benchmark, "at": now, "machine": machine, "results": results}, indent=2))
 
 
 def _cpus() -> int:
     return len(os.sched_getaffinity(0))
+
+
+def _engine_version() -> str | None:
+    """Return the version of the hosts' Docker Engine, such as 20.10, or None if no engine is installed."""
+    other = os.environ.get(OTHER_ENGINE)
+    engine = shutil.which("dockerd", path=f"{other}/usr/sbin:{other}/usr/bin" if other else None)
+    if engine is None:
+        return None
+    found = re.search(r"\d+\.\d+", subprocess.check_output([engine, "--version"], text=True))
+    return found[0] if found else None

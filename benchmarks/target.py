@@ -178,6 +178,15 @@ def all_pids(host: Host) -> set[int]:
     return {pid for pid in host.processes() if pid != host.pid}
 
 
+def cpu_seconds(pids: Iterable[int]) -> float:
+    """Return the CPU time of the processes, and of the programs that they have run."""
+    total = 0.0
+    for pid in pids:
+        with suppress(psutil.NoSuchProcess):  # a short command of a daemon
+            total += sum(psutil.Process(pid).cpu_times()[:4])
+    return total
+
+
 def megabytes(pids: Iterable[int]) -> float:
     """Return the processes' memory with each mapped file once, as on a machine of their own. PSS would divide it."""
     anonymous, files = 0, dict[tuple[str, str], int]()

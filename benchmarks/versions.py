@@ -1,7 +1,8 @@
-"""Runs the benchmarks `changes`, `rolling` and `takeover` with this version and with version 0.6.0. It prints JSON.
+"""Runs the benchmarks `changes`, `logs`, `rolling` and `takeover` with this version and with version 0.6.0.
 
-Run it with `python -m benchmarks.versions`; `rolling` needs root. The versions take turns, and the same code measures
-both. For each figure, `ratio: current` is the median of this version's ratios to 0.6.0, so less than 1 is faster.
+Run it with `python -m benchmarks.versions`, which prints JSON; `logs` and `rolling` need root. The versions take turns,
+and the same code measures both. For each figure, `ratio: current` is the median of this version's ratios to 0.6.0, so
+less than 1 is faster.
 """
 
 import argparse
@@ -15,7 +16,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from benchmarks import rolling
+from benchmarks import logs, rolling
 from benchmarks.report import figures_in_turns, publish, report_progress
 from benchmarks.target import Pyswarm
 from pyswarm.tools.dev import Host
@@ -50,6 +51,13 @@ def measure_changes(source: Path, options: argparse.Namespace) -> Figures:
     return {change: times["median"] for change, times in results["ms"].items()}
 
 
+def measure_logs(source: Path, options: argparse.Namespace) -> Figures:
+    with new_hosts(managers=2, workers=1) as cluster:
+        results = logs.compare(FromSource(cluster, source), source, lines=200_000, rounds=3)
+    ways = ("own engine", "leader", "other manager")
+    return {f"{way} {figure}": found[f"{way}_s"]["median"] for figure, found in results.items() for way in ways}
+
+
 def measure_rolling(source: Path, options: argparse.Namespace) -> Figures:
     with new_hosts(managers=3, workers=2) as cluster:
         target = FromSource(cluster, source)
@@ -74,10 +82,11 @@ def measure_takeover(source: Path, options: argparse.Namespace) -> Figures:
 
 MEASURES: dict[str, Callable[[Path, argparse.Namespace], Figures]] = {
     "changes": measure_changes,
+    "logs": measure_logs,
     "rolling": measure_rolling,
     "takeover": measure_takeover,
 }
-UNITS = {"changes": "ms", "rolling": "s", "takeover": "s"}
+UNITS = {"changes": "ms", "logs": "s", "rolling": "s", "takeover": "s"}
 
 
 def measured(name: str, way: str, source: Path, options: argparse.Namespace) -> Figures:

@@ -50,7 +50,7 @@ def serve():
         loop = None
         while True:
             with listener.accept()[0] as connection:
-                gc.unfreeze()  # after a minute, the daemon freezes its objects, which hides them from get_objects
+                gc.unfreeze()  # the daemon freezes its objects, which hides them from get_objects
                 loop = loop or next(each for each in gc.get_objects() if type(each) is asyncio.Task).get_loop()
                 name = connection.makefile().readline().strip()
                 found = asyncio.run_coroutine_threadsafe(respond(name), loop).result()

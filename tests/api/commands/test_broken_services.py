@@ -112,7 +112,7 @@ BROKEN = {
     "crash after the monitoring period": case(
         failing(f"{EXIT} (1)", after=9), "1 task failed", "the last one ended after 9s", "| cannot reach db"
     ),
-    "signal": case(failing(f"{EXIT} (139)"), "SIGSEGV"),
+    "signal": case(failing(f"{EXIT} (139)", exit_code=139), "SIGSEGV"),
     "out of memory": case(failing(f"{EXIT} (137): it used more memory than its limit (OOM)"), "OOM", "`mem_limit`"),
     "attempts used up": case(
         failing(f"{EXIT} (1)", "--restart-max-attempts", "2", times=3, after=1),

@@ -52,12 +52,14 @@ class Breakage:
         own += () if "replicated-job" in flags else ("--update-monitor", "1ms")
         await self.pyswarm("service", "create", "--detach", "--no-resolve-image", *own, *flags, "app")
 
-    async def fail(self, error: str, times: int = 1, after: int = 0, state: TaskState = TaskState.FAILED) -> None:
+    async def fail(
+        self, error: str, times: int = 1, after: int = 0, state: TaskState = TaskState.FAILED, exit_code: int = 0
+    ) -> None:
         """End the service's live task with `error` when it has run for `after` seconds. Repeat this `times` times."""
         for _ in range(times):
             self.wait(after)
             (task,) = filter(is_live, self.cluster.store.tasks_of_service(self.service.id))
-            await self.cluster.write(lambda tx, task=task: self._end(tx, task, state, error, after))
+            await self.cluster.write(lambda tx, task=task: self._end(tx, task, state, error, after, exit_code))
 
     def wait(self, seconds: int) -> None:
         self.cluster.clock.advance(seconds * SECOND)
@@ -75,9 +77,11 @@ class Breakage:
             raise self.facts
         return StreamFrame(facts=self.facts)
 
-    def _end(self, tx: Transaction, task: Task, state: TaskState, error: str, after: int = 0) -> None:
+    def _end(
+        self, tx: Transaction, task: Task, state: TaskState, error: str, after: int = 0, exit_code: int = 0
+    ) -> None:
         now = self.cluster.clock.now()
-        container = None if state is TaskState.REJECTED else ContainerStatus("c" * 64)
+        container = None if state is TaskState.REJECTED else ContainerStatus("c" * 64, exit_code=exit_code)
         status = TaskStatus(now, state, "started", error, container, started_at=now - after * SECOND)
         tx.update(replace(task, status=status))
         self.cluster.lines.append(LogLine(task.service_id, task.node_id, task.id, now, data=b"cannot reach db\n"))

@@ -248,7 +248,7 @@ def used_secrets_removed(patch: pytest.MonkeyPatch) -> None:
 
 
 def ignored_dependencies(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(services, "wait_reason", lambda view, spec: "")
+    patch.setattr(services, "with_wait", lambda view, service: service)
 
 
 def diverging_follower(patch: pytest.MonkeyPatch) -> None:
@@ -328,7 +328,7 @@ def ignored_homes(patch: pytest.MonkeyPatch) -> None:
 
 
 def data_left_in_silence(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(homes, "left_behind", lambda volume, reason, now: None)
+    patch.setattr(homes, "left_behind", lambda volume, reason, now, was_missing=False: None)
 
 
 def other_step(patch: pytest.MonkeyPatch, right: Step, wrong: Step) -> None:

@@ -58,7 +58,7 @@ def remove_services_and_images(cluster: Cluster) -> None:
     wait_for("the containers are gone", lambda: not any(cluster.containers(h.name, all=True) for h in cluster.hosts))
     cluster.api("m1").post("/pyswarm/images/prune", {"MinAge": 0, "Keep": 0})
     for host in cluster.hosts:
-        wait_for(f"{host.name} has no blobs", lambda host=host: not os.listdir(blobs_folder(host)))
+        wait_for(f"{host.name} has no blobs", lambda host=host: not any(blobs_folder(host).glob("*")))
         wait_for(f"the engine of {host.name} has no images", lambda host=host: not engine_images(host))
 
 

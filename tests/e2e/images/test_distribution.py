@@ -13,7 +13,7 @@ from core.docker.images import engine_name
 from core.ports import IMAGE_PORTS
 from tests.support.data.pushes import build_from, build_of
 from tests.support.fixtures import spoils_fixtures
-from tests.support.lab.cluster import Cluster, new_hosts, port_in_use
+from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts, port_in_use
 from tests.support.lab.newer_engine import use_containerd_store
 from tests.support.lab.stored_images import (
     BUSYBOX,
@@ -59,7 +59,8 @@ def remove_services_and_images(cluster: Cluster) -> None:
     cluster.api("m1").post("/pyswarm/images/prune", {"MinAge": 0, "Keep": 0})
     for host in cluster.hosts:
         wait_for(f"{host.name} has no blobs", lambda host=host: not any(blobs_folder(host).glob("*")))
-        wait_for(f"the engine of {host.name} has no images", lambda host=host: not engine_images(host))
+        # With the containerd store, `docker images` can fail while an image is being deleted.
+        wait_for(f"the engine of {host.name} has no images", ignoring_errors(lambda host=host: not engine_images(host)))
 
 
 def test_change_of_one_megabyte_sends_under_two_to_each_node(cluster: Cluster) -> None:

@@ -5,6 +5,7 @@ import os
 import random
 import signal
 import sys
+from collections.abc import Iterator
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -66,6 +67,13 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
             from tests.support.lab.cluster import daemon_logs
 
             item.add_report_section(call.when, "logs", daemon_logs())
+
+
+@pytest.fixture(autouse=True, scope="module")
+def _collect_garbage() -> Iterator[None]:
+    """Close the descriptors of unreachable objects after each file, because full collections are rare here."""
+    yield
+    gc.collect()
 
 
 def pytest_collection_finish() -> None:

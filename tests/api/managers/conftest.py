@@ -13,12 +13,16 @@ from tests.support.servers.api_server import serve
 from tests.support.servers.local_nodes import local_nodes
 
 
+@pytest.fixture(autouse=True)
+def _keep_firewall(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Keep a node that leaves from changing this machine's firewall."""
+    monkeypatch.setattr(leaving, "remove_networks", AsyncMock())
+    monkeypatch.setattr(leaving, "remove_from_kernel", Mock())
+
+
 @pytest.fixture
 async def nodes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[list[ServedNode]]:
     """Return three nodes outside any cluster."""
-    # A node that leaves must not change this machine's firewall.
-    monkeypatch.setattr(leaving, "remove_networks", AsyncMock())
-    monkeypatch.setattr(leaving, "remove_from_kernel", Mock())
     async with local_nodes(tmp_path, 3, monkeypatch) as found, AsyncExitStack() as stack:
         served = []
         for node in found:

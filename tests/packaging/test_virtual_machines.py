@@ -1,6 +1,6 @@
 """The life of a cluster from `vagrant up`, on Debian 13's kernel with cgroup v2, systemd and AppArmor.
 
-m1 and w1 have the Docker Engine, and w2 is native. The tests continue one another.
+m1 and w1 have the Docker Engine, and w2 is native.
 """
 
 import json
@@ -14,6 +14,7 @@ from itertools import cycle
 
 import pytest
 
+from tests.support.fixtures import spoils_fixtures
 from tests.support.guides import DOMAIN, Reader
 from tests.support.lab.cluster import CONFIG
 from tests.support.processes.emulated_hungry_tasks import TAKE_MEMORY
@@ -72,6 +73,12 @@ def reader(machines: VirtualMachines) -> Iterator[Reader]:
         yield found
 
 
+@pytest.fixture(scope="module")
+def shop(reader: Reader) -> None:
+    """Follow the first guide, which deploys the shop with a route and a backup target."""
+    reader.follow("first-application", {})
+
+
 def visit(node: str, orders: int = 2) -> str:
     """Return a command that succeeds if the node serves the shop."""
     curl = f"curl -sS -m 120 --connect-to ::{ADDRESSES[node]} https://{DOMAIN}"
@@ -101,19 +108,18 @@ def test_machine_has_debian_13_with_cgroup_v2_and_serves_the_published_port(mach
     reader.repeat(f"curl -fs -m 60 http://{ADDRESSES[node]}:8080")
 
 
-def test_first_guide_works(reader) -> None:
-    reader.follow("first-application", {})
+def test_first_guide_works(reader, shop) -> None:
     for node in ADDRESSES:
         reader.do(visit(node))
 
 
 @with_each_executor
-def test_router_is_confined_by_apparmor(machines, node) -> None:
+def test_router_is_confined_by_apparmor(machines, shop, node) -> None:
     profile = machines.on(node, "cat /proc/$(pgrep -of '^[^ ]*haproxy .*-W')/attr/current")
     assert profile == ("pyswarm-default (enforce)" if node == NATIVE else "docker-default (enforce)")
 
 
-def test_failed_release_is_reverted_and_no_visit_fails(machines, reader) -> None:
+def test_failed_release_is_reverted_and_no_visit_fails(machines, reader, shop) -> None:
     (reader.shop / "version").write_text("3")
     with ThreadPoolExecutor() as pool:
         deployment = pool.submit(reader.do, _DEPLOY, exit_code=1)
@@ -136,7 +142,7 @@ def test_stats_show_the_memory_of_a_task_and_its_limit_ends_it(reader, node) -> 
 
 
 @with_each_executor
-def test_backup_pauses_a_task_and_resumes_it(machines, reader, node) -> None:
+def test_backup_pauses_a_task_and_resumes_it(machines, reader, shop, node) -> None:
     volume = f"notes-{node}"
     with service(reader, "writer", node, f"--mount src={volume},dst=/data busybox sleep 4321"):
         pid = machines.on(node, "pgrep -xf 'sleep 4321'")
@@ -164,7 +170,37 @@ def test_encrypted_network_hides_what_a_plain_one_shows(machines, reader) -> Non
             assert bool(capture.count(text.encode())) == is_readable
 
 
-def test_conversion_keeps_a_download_going_and_then_hides_it(machines, reader) -> None:
+@with_each_executor
+def test_systemd_and_apparmor_have_disturbed_nothing(machines, shop, node) -> None:
+    check_undisturbed(machines, node)
+
+
+def check_undisturbed(machines: VirtualMachines, node: str) -> None:
+    assert "another program changed" not in machines.on(node, "journalctl --unit pyswarm")
+    assert not re.findall(r'apparmor="DENIED".*', machines.on(node, "journalctl _TRANSPORT=kernel _TRANSPORT=audit"))
+
+
+@with_each_executor
+def test_daemon_relay_and_router_outlive_a_task_that_takes_all_memory(machines, reader, shop, node) -> None:
+    before = machines.on(node, _OWN_PROCESSES)
+    files = (f"/sys/fs/cgroup$(cut -d: -f3 /proc/{pid}/cgroup)/memory.min" for pid in before.split())
+    assert [int(size) >> 20 for size in machines.on(node, f"cat {' '.join(files)}").split()] == [128, 32, 64]
+    with service(reader, "hungry", node, f"--detach --init=false busybox sh -c '{TAKE_MEMORY}'"):
+        assert "(OOM)" in error_of(reader, "hungry")
+    assert machines.on(node, _OWN_PROCESSES) == before
+    reader.repeat(visit(node))  # the kernel may also have killed a task of the shop
+
+
+@spoils_fixtures
+def test_converted_cluster_survives_reboots_and_a_power_cut(machines, reader, shop) -> None:
+    conversion_keeps_a_download_going_and_then_hides_it(machines, reader)
+    for node in ("w1", NATIVE):
+        check_undisturbed(machines, node)
+    node_upgrade_reboots_each_machine(machines, reader)
+    row_survives_a_power_cut_of_the_databases_machine(machines, reader)
+
+
+def conversion_keeps_a_download_going_and_then_hides_it(machines, reader) -> None:
     text = secrets.token_hex()
     serve = f"busybox nc -ll -p 80 -e sh -c 'while :; do yes {text} | head -c 20000; sleep 1; done'"
     reader.do("pyswarm network create converted")
@@ -188,24 +224,7 @@ def test_conversion_keeps_a_download_going_and_then_hides_it(machines, reader) -
         reader.repeat(f"curl -fs -m 60 http://{ADDRESSES[node]}:8080")
 
 
-@with_each_executor
-def test_systemd_and_apparmor_have_disturbed_nothing(machines, node) -> None:
-    assert "another program changed" not in machines.on(node, "journalctl --unit pyswarm")
-    assert not re.findall(r'apparmor="DENIED".*', machines.on(node, "journalctl _TRANSPORT=kernel _TRANSPORT=audit"))
-
-
-@with_each_executor
-def test_daemon_relay_and_router_outlive_a_task_that_takes_all_memory(machines, reader, node) -> None:
-    before = machines.on(node, _OWN_PROCESSES)
-    files = (f"/sys/fs/cgroup$(cut -d: -f3 /proc/{pid}/cgroup)/memory.min" for pid in before.split())
-    assert [int(size) >> 20 for size in machines.on(node, f"cat {' '.join(files)}").split()] == [128, 32, 64]
-    with service(reader, "hungry", node, f"--detach --init=false busybox sh -c '{TAKE_MEMORY}'"):
-        assert "(OOM)" in error_of(reader, "hungry")
-    assert machines.on(node, _OWN_PROCESSES) == before
-    reader.repeat(visit(node))  # the kernel may also have killed a task of the shop
-
-
-def test_node_upgrade_reboots_each_machine(machines, reader) -> None:
+def node_upgrade_reboots_each_machine(machines, reader) -> None:
     def boots() -> set[str]:
         return {machines.on(node, "cat /proc/sys/kernel/random/boot_id") for node in ADDRESSES}
 
@@ -216,7 +235,7 @@ def test_node_upgrade_reboots_each_machine(machines, reader) -> None:
         reader.do(visit(node))
 
 
-def test_row_survives_a_power_cut_of_the_databases_machine(machines, reader) -> None:
+def row_survives_a_power_cut_of_the_databases_machine(machines, reader) -> None:
     node = reader.do("pyswarm service ps --filter desired-state=running --format '{{.Node}}' shop_db").strip()
     reader.sql("insert into orders values (3)")
     machines.cut_power(node)

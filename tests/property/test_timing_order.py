@@ -97,6 +97,7 @@ def test_table_in_the_manual_is_correct(column, nodes):
         "hold limit": times.hold_limit / SECOND,
         "factor of Raft's timeouts, without tasks": times.raft_factor,
     }
-    lines = (Path(__file__).parents[2] / "docs/internals/scaling.md").read_text().splitlines()
-    rows = [line.split("|") for line in lines if line.startswith("|")][2:]
+    paragraphs = (Path(__file__).parents[2] / "docs/internals/scaling.md").read_text().split("\n\n")
+    table = next(paragraph for paragraph in paragraphs if paragraph.startswith("|"))
+    rows = [line.split("|") for line in table.splitlines()[2:]]
     assert {row[1].strip(): float(row[column].split()[0].replace(",", "")) for row in rows} == expected

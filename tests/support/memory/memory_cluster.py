@@ -46,10 +46,13 @@ from manager.controllers import new_controllers
 from manager.images.holders import copying
 from manager.images.keeper import ImageKeeper
 from manager.images.orders import record_status
+from manager.orchestrator.rollout import PLACEMENT_LIMIT
+from manager.orchestrator.update import UpdateSupervisor
 from manager.releases.controller import LEADER_GRACE, ReleaseSupervisor
 from manager.releases.trial_supervisor import TrialSupervisor
 from manager.routing.traffic import ServiceTraffic
 from manager.rules.ingress_network import create_ingress_network
+from manager.rules.releases import is_timed_by_release
 from manager.scheduler.memory import UNMEASURED, MemoryUse
 from manager.state.controller_runner import ControllerRunner
 from manager.state.replicator import Replicator
@@ -215,6 +218,15 @@ class _VolumesWithShortTimer(VolumeKeeper):
         return wake_up if wake_up is not None and wake_up <= now + SHORTEST_INTERVAL else None
 
 
+class _UpdatesWithoutEndlessTimer(UpdateSupervisor):
+    """Does not advance the clock for a release's task without a node, which waits for as long as the release runs."""
+
+    def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
+        wake_up = super().step(tx, events, now)
+        is_late = wake_up is not None and wake_up >= now + PLACEMENT_LIMIT
+        return None if is_late and any(is_timed_by_release(tx, service) for service in tx.services()) else wake_up
+
+
 class _ReleasesWithShortTimer(ReleaseSupervisor):
     """Advances the clock only for half a minute after a change of a release or service. A release can wait for ever."""
 
@@ -242,6 +254,8 @@ class _Settling(LoneConsensus):
         controllers = (canaries if isinstance(item, TrialSupervisor) else item for item in usual)
         controllers = (_CronWithoutTimer(lambda _: False) if isinstance(c, CronScheduler) else c for c in controllers)
         controllers = (_VolumesWithShortTimer(new_id) if isinstance(c, VolumeKeeper) else c for c in controllers)
+        updates = _UpdatesWithoutEndlessTimer(new_id)
+        controllers = (updates if isinstance(item, UpdateSupervisor) else item for item in controllers)
         releases = _ReleasesWithShortTimer(new_id, lambda _: NO_REPORTS, lambda _: ServiceTraffic())
         self._runner = ControllerRunner([releases, *controllers, _ImageKeeperWithoutTimer(), agents])
         self._wake_up: int | None = None

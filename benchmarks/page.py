@@ -17,7 +17,7 @@ class FigureError(Exception):
 
 
 class Record(TypedDict):
-    """What the page shows of one run."""
+    """Holds the figures of one run that the page shows."""
 
     date: str
     machine: dict[str, Any]

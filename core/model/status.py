@@ -318,7 +318,7 @@ class Readiness:
 
 
 class StatusCode(StrEnum):
-    """What a task's message or error says, for programs. Nodes send these values, so they never change."""
+    """Identifies the message or error of a task's status. Nodes send these values, so they never change."""
 
     WAITS_FOR_SLOT = "waits-for-slot"
     """The task of an ordered service waits for the slot before its own."""

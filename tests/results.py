@@ -51,9 +51,9 @@ class _FileRun:
 class Results:
     """A pytest plugin for a parallel run of a suite. `files` has the results of this and of earlier runs."""
 
-    def __init__(self, suite: str, starvation: Starvation) -> None:
-        self.path = FOLDER / f"{suite}.json"
-        self._reports = FOLDER / suite
+    def __init__(self, name: str, starvation: Starvation) -> None:
+        self.path = FOLDER / f"{name}.json"
+        self._reports = FOLDER / name
         self._starvation = starvation
         self._revision = revision()
         self._runs: dict[str, _FileRun] = {}

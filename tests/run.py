@@ -59,11 +59,14 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("--second-tries", action="store_true")
     parser.add_argument("--suite", choices=SUITES)
     parser.add_argument("--continue", dest="continues", action="store_true")
+    parser.add_argument("--shard")
     options, arguments = parser.parse_known_args(arguments)
+    if options.shard:
+        arguments.append(f"--shard={options.shard}")
     if options.suite:
         if any("::" in argument for argument in arguments):
             parser.error("a suite keeps the results of whole files: name files, or leave out --suite")
-        return _run_suite(options.suite, options.continues, arguments)
+        return _run_suite(options.suite, options.shard, options.continues, arguments)
     if options.continues:
         parser.error("--continue needs --suite, --release or --all")
     if options.second_tries:
@@ -89,10 +92,11 @@ def _run_with_second_tries(arguments: list[str]) -> int:
     return 0 if passed and all(passed.values()) else exit_code
 
 
-def _run_suite(suite: str, continues: bool, arguments: list[str]) -> int:
+def _run_suite(suite: str, shard: str | None, continues: bool, arguments: list[str]) -> int:
     failures, starvation = Failures(), Starvation()
     starvation.watch()
-    results = Results(suite, starvation)
+    # Shards can share a file, so each has results of its own.
+    results = Results(f"{suite}-{shard.replace('/', '-of-')}" if shard else suite, starvation)
     earlier = {file: result for file, result in results.files.items() if continues and result.has_passed}
     if suite == SEARCHES:
         os.environ["PYSWARM_TEST_RANDOM"] = "1"

@@ -20,6 +20,8 @@ import pytest
 from tests.results import file_of
 
 _SLOW_SECONDS = 20
+_LONGEST_UNDIVIDED = 900
+"""The shards share the tests of a file that takes longer (s), so that no file keeps a shard over half an hour."""
 _LAB = "tests/e2e/"
 _DURATIONS = Path(__file__).with_name("durations.json")
 """The seconds that each file took, by tier or suite."""
@@ -41,6 +43,8 @@ def pytest_configure(config: pytest.Config) -> None:
     config.option.loadscopereorder = False  # keep the order of the collection
     if config.getoption("record_durations") and not _selection(config):
         raise pytest.UsageError("--record-durations needs --tier or --suite, because a file can have tests of several")
+    if config.getoption("record_durations") and config.getoption("shard"):
+        raise pytest.UsageError("--record-durations does not work with --shard, which runs only parts of long files")
 
 
 def _selection(config: pytest.Config) -> str | None:
@@ -50,7 +54,7 @@ def _selection(config: pytest.Config) -> str | None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Iterator[None]:
-    """Keep the files of the shard. In a worker, sort them by their durations."""
+    """Keep the tests of the shard. In a worker, sort them by their durations."""
     yield
     if shard := config.getoption("shard"):
         items[:] = _of_shard(items, _recorded(config), *shard)
@@ -70,13 +74,21 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 
 def _of_shard(items: list[pytest.Item], seconds: dict[str, float], number: int, count: int) -> list[pytest.Item]:
-    """Return a shard's tests. A file's shard does not depend on `items`, which are fewer after an interruption."""
+    """Return a shard's tests. A test's shard does not depend on other files in `items`, which --continue leaves out."""
+    divided = {file for file in seconds if seconds[file] > _LONGEST_UNDIVIDED}
     totals = [0.0] * count
     shards = {file: zlib.crc32(file.encode()) % count for file in (file_of(item.nodeid) for item in items)}
-    for file in sorted(seconds, key=lambda file: (-seconds[file], file)):
+    for file in sorted(seconds.keys() - divided, key=lambda file: (-seconds[file], file)):
         shards[file] = totals.index(min(totals))
         totals[shards[file]] += seconds[file]
-    return [item for item in items if shards[file_of(item.nodeid)] == number - 1]
+    selected = []
+    for item in items:
+        file = file_of(item.nodeid)
+        if shards[file] == number - 1:
+            selected.append(item)
+        if file in divided:
+            shards[file] = (shards[file] + 1) % count
+    return selected
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:

@@ -156,3 +156,11 @@ def test_nightly_workflow_and_readme_have_all_suites():
     assert workflow["jobs"]["suite"]["strategy"]["matrix"]["suite"] == list(suites.SUITES)
     readme = (PROJECT / "tests/README.md").read_text()
     assert [suite for suite in suites.SUITES if f"\n| `{suite}` |" not in readme] == []
+
+
+def test_each_shard_has_results_of_its_own(tmp_path):
+    write(tmp_path, a="pass", b="pass", c="pass", d="pass")
+    runs = [run(tmp_path, "--shard", shard, "--continue")[1] for shard in ("1/2", "2/2", "1/2")]
+    assert (sorted(runs[0] + runs[1]), runs[2]) == (["a1", "b1", "c1", "d1"], [])
+    stored = {path.name for path in (tmp_path / RESULTS).parent.iterdir()}
+    assert stored == {"alone-1-of-2.json", "alone-2-of-2.json"}

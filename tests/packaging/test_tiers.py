@@ -137,3 +137,12 @@ def test_shards_divide_the_files_by_their_durations_even_after_an_interruption(p
     assert (first - {"x"}, first ^ second) == ({"c"}, set("bcdx"))
     assert files_of("1/2", "--ignore=tests/e2e/test_c.py", "--ignore=tests/e2e/test_x.py") == set()
     assert "write it like 1/2" in run(project, "--shard=0/2").stderr
+
+
+def test_shards_share_the_tests_of_a_long_file(project):
+    (project / "tests/e2e/test_long.py").write_text(LAB)
+    (project / "tests/durations.json").write_text(json.dumps({"merge": {"tests/e2e/test_long.py": 3000}}))
+    outputs = [run(project, "--tier=merge", f"--shard={number}/2", "tests/e2e/test_long.py").stdout for number in "12"]
+    passed = sorted(re.findall(r"^PASSED \S+::(\w+)", output, re.MULTILINE) for output in outputs)
+    assert passed == [["test_more"], ["test_own_hosts"]]
+    assert "does not work with --shard" in run(project, "--tier=merge", "--shard=1/2", "--record-durations").stderr

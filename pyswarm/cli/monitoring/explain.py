@@ -25,6 +25,7 @@ from pyswarm.client.texts.findings import (
     indented,
     labelled,
     problems_in,
+    with_images_summarized,
 )
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_zero
@@ -83,7 +84,7 @@ def status(client: Client, strict: bool, shown_as: str) -> None:
         shown = {"Findings": found, "Risks": risks, "NotInspected": not_inspected, **omit_zero(Stopped=stopped)}
         click.echo(dump_json(shown, indent=4))
     else:
-        present = [*map(_with_subject, found), *gaps]
+        present = [*map(_with_subject, with_images_summarized(found)), *gaps]
         sections: dict[str, Iterable[api.Finding]] = {
             "Now": present or [{"Message": "nothing needs attention", "Severity": NOTE}],
             "If a node fails": ({**item, "Message": f"{nodes}: {item['Message']}"} for nodes, item in by_nodes(risks)),

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from core.words import shortened
+from core.words import pluralize, shortened
 from pyswarm.common import api
 
 ERROR, WARNING, PROGRESS, NOTE = "error", "warning", "progress", "note"
@@ -52,6 +52,23 @@ def labelled(findings: Iterable[api.Finding]) -> Iterator[str]:
         message, *rest = lines_of(finding)
         yield f"{finding['Severity'].upper()}: {message}" if problems_in([finding]) else message
         yield from rest
+
+
+def with_images_summarized(findings: Sequence[api.Finding]) -> list[api.Finding]:
+    """Return the findings with only one image for each remedy, because a lost node has copies of all kept builds."""
+    groups: dict[str | int, list[api.Finding]] = {}
+    for position, finding in enumerate(findings):
+        is_image = finding["Subject"]["Type"] == "image"
+        groups.setdefault(finding.get("Remedy", "") if is_image else position, []).append(finding)
+    return [_summary_of_images(group) for group in groups.values()]
+
+
+def _summary_of_images(findings: Sequence[api.Finding]) -> api.Finding:
+    first, *others = findings
+    if not others:
+        return first
+    more = f"copies of {len(others)} more {pluralize(len(others), 'image')} are missing too: see `pyswarm explain`"
+    return {**first, "Details": [more]}
 
 
 def by_nodes(risks: Iterable[api.Finding]) -> list[tuple[str, api.Finding]]:

@@ -265,6 +265,17 @@ async def test_explain_names_missing_copies(session, cluster, pyswarm):
     assert line.count("image ") == 1
 
 
+async def test_status_names_one_of_the_images_that_lack_copies(session, cluster, pyswarm):
+    other = await cluster.add_node("w1")
+    for name in ("web", "api", "worker"):
+        await push(session, name, V1)
+    await set_state(cluster, other.id, NodeState.DOWN)
+    shown = (await pyswarm.run("status")).stdout
+    assert shown.count("has 1 of 2 copies: w1 is down") == 1
+    assert "copies of 2 more images are missing too" in shown
+    assert (await pyswarm.run("explain")).stdout.count("has 1 of 2 copies") == 3
+
+
 async def test_image_in_use_is_not_removed(session, cluster):
     await create_service(session, (await push(session, "a/web", V1, Tag="1"))["Reference"])
     status, error = await call(session, "DELETE", f"{IMAGES}/a/web:1")

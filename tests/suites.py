@@ -7,13 +7,6 @@ from collections.abc import Collection
 
 RELEASE, SEARCHES, ALONE = "release", "searches", "alone"
 PATHS = {
-    # The main cases of the features that the merge tier does not run on hosts.
-    RELEASE: (
-        "e2e/failover/test_sentinel.py",
-        "e2e/places/test_zones.py",
-        "e2e/stalls/test_dev_stall.py",
-        "e2e/workloads/test_cron.py",
-    ),
     SEARCHES: (
         "e2e/native/test_generated_specs.py",
         "e2e/power/test_managers.py",
@@ -38,7 +31,7 @@ PATHS = {
     "peers": ("e2e/beside_compose/", "e2e/beside_swarm/", "e2e/migration/"),
 }
 """The nightly tests of each suite, below tests/. The first match counts."""
-SUITES = (*PATHS, ALONE)
+SUITES = (RELEASE, *PATHS, ALONE)
 
 
 def is_in_suite(suite: str, test_id: str, marks: Collection[str]) -> bool:

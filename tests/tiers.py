@@ -29,7 +29,8 @@ MARKS = {
     "root": "needs root for another reason",
     "programs": "needs the named programs, which a minimal Linux system lacks",
     "slow": "takes too long for the quick and api tiers",
-    "nightly": "takes too long for the merge tier",
+    "release": "is a main case that takes too long for the merge tier",
+    "nightly": "is a side case that takes too long for the merge tier",
     "alone": "is a nightly test that needs two cores for itself",
 }
 
@@ -80,7 +81,7 @@ def _marks(item: pytest.Item) -> set[str]:
 
 def _tier(item: pytest.Item) -> str:
     marks = _marks(item) & MARKS.keys()
-    if marks & {"nightly", "alone"}:
+    if marks & {"release", "nightly", "alone"}:
         return "nightly"
     if item.nodeid.startswith(CLUSTER_FILE):
         return "cluster"

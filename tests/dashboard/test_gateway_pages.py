@@ -25,7 +25,7 @@ from tests.support.memory.volume_cluster import mount
 from tests.support.servers.browser import Visit, start_browser, visit
 from tests.support.servers.oidc import signing_issuer
 
-pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.release, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(600)]
 LOGIN = "Log in to pyswarm"
 PAGES = (
     *("/stacks", "/stack/shop", "/nodes", "/node/vm", "/routes", "/networks", "/volumes", "/images"),

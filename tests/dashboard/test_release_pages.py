@@ -14,7 +14,7 @@ from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.memory.stored_images import image_spec, push_to
 
 __all__ = ["browser", "dashboard", "page"]
-pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.release, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(600)]
 
 
 async def test_stack_page_lists_releases_cancels_one_and_rolls_back(page: Page, dashboard: Dashboard):

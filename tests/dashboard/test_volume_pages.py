@@ -21,7 +21,7 @@ from tests.support.memory.volume_agents import MIB, VolumeAgents, run_database
 from tests.support.memory.volume_cluster import mount
 
 __all__ = ["browser", "dashboard", "page"]
-pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.release, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(600)]
 
 
 async def test_lost_home_and_failed_backup_need_attention_with_their_commands(page: Page, dashboard: Dashboard):

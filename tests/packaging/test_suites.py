@@ -134,6 +134,7 @@ def test_stall_of_the_kernel_counts_from_before_its_report(monkeypatch):
     [
         ("tests/e2e/routes/test_acme.py::test", {"lab"}, ["release"]),
         ("tests/e2e/routes/test_acme.py::test", {"lab", "nightly"}, ["networks"]),
+        ("tests/e2e/routes/test_acme.py::test", {"lab", "release"}, ["release"]),
         ("tests/api/managers/test_ageing.py::test", {"nightly"}, ["release"]),
         ("tests/packaging/test_arm64.py::test", {"lab", "nightly", "alone"}, ["alone"]),
         ("tests/unit/test_ids.py::test", {"hypothesis"}, ["release", "searches"]),

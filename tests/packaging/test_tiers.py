@@ -23,6 +23,8 @@ def test_root(): os.chroot("/")
 def test_slow(): pass
 @pytest.mark.programs("sh", "no-such-program")
 def test_program(): pass
+@pytest.mark.release
+def test_release(): pass
 @pytest.mark.nightly
 def test_nightly(): pass
 @pytest.mark.alone
@@ -78,7 +80,7 @@ def test_each_test_is_in_exactly_one_tier(project):
     assert collected("--tier=cluster") == ["cluster"]
     assert collected("--quick") == ["plain", "unmarked"]
     assert collected("--tier=merge") == ["main_path", "more", "own_hosts", "program", "root", "slow", "with_docker"]
-    assert collected("--tier=nightly") == ["long", "machines", "nightly"]
+    assert collected("--tier=nightly") == ["long", "machines", "nightly", "release"]
 
 
 @pytest.mark.root

@@ -35,7 +35,7 @@ from tests.support.servers.cutting_relay import CuttingRelay
 from tests.support.system.ssh import GROUP, MEMBER, OTHER_USER, PASSWORD, Laptop
 from tests.support.waiting import eventually, wait_for
 
-pytestmark = [pytest.mark.root, pytest.mark.programs("ssh", "/usr/sbin/sshd")]
+pytestmark = [pytest.mark.release, pytest.mark.root, pytest.mark.programs("ssh", "/usr/sbin/sshd")]
 
 NO_FORWARDING = "DisableForwarding yes"
 both_ways = pytest.mark.parametrize("setting", ["DisableForwarding no", NO_FORWARDING])

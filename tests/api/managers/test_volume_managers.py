@@ -10,7 +10,7 @@ from pyswarm.client.errors import ApiError
 from tests.support.servers.versions import PROJECT, RELEASE_0_2, Daemon, daemons, unpack
 from tests.support.waiting import wait_for
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = [pytest.mark.release, pytest.mark.timeout(300)]
 VOLUMES, TARGETS = "/pyswarm/volumes", "/pyswarm/backup-targets"
 TARGET = {"Name": "offsite", "Labels": {}, "URL": "/mnt/backups", "Secret": "keys"}
 PASSPHRASE = "correct horse battery staple"

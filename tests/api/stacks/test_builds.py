@@ -23,7 +23,7 @@ from tests.support.waiting import eventually
 
 __all__ = ["engine"]
 
-pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("cluster")]
+pytestmark = [pytest.mark.lab, pytest.mark.release, pytest.mark.usefixtures("cluster")]
 COPY = "FROM scratch\nCOPY page /page\n"
 
 

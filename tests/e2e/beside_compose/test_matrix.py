@@ -10,7 +10,7 @@ from tests.e2e.beside_compose.matrix.differences import PAGE, disagreements
 from tests.e2e.beside_compose.matrix.observations import Observations, observe
 from tests.e2e.beside_compose.sides import Compose, Pyswarm
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.release, pytest.mark.timeout(900)]
 RECORDING = Path(__file__).parent / "matrix/recording.yaml"
 HEADING = "# What the probes have observed under Docker Compose. tests/README.md says how to record it again.\n"
 

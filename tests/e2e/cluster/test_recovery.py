@@ -14,7 +14,7 @@ import pytest
 from tests.support.lab.cluster import Cluster, accepts, fetch, ignoring_errors, new_hosts
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.release, pytest.mark.timeout(900)]
 MANUAL = Path(__file__).parents[3] / "docs/reference/administration.md"
 PORT = 8080
 

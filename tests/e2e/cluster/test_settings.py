@@ -15,7 +15,7 @@ from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
 from tests.support.saved_credentials import load_credentials
 from tests.support.waiting import TIMEOUT, wait_for
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.lab, pytest.mark.release, pytest.mark.timeout(300)]
 JOINS_AS = {
     "m2": ("manager", "pause"),
     "m3": ("manager", "active"),

@@ -9,7 +9,7 @@ from tests.e2e.shared_cluster import SharedCluster
 from tests.support.lab.cluster import Cluster, ignoring_errors
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.release, pytest.mark.timeout(400)]
 MANAGERS = ("m1", "m2", "m3")
 PORT = 8080
 

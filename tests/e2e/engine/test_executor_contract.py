@@ -8,7 +8,7 @@ from pyswarm.daemon.config import EXECUTORS
 from tests.support.contract.sandbox import NAMES, PURE_CGROUPS, SECONDS, Results, results_of
 from tests.support.contract.views import differences
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(SECONDS)]
+pytestmark = [pytest.mark.lab, pytest.mark.release, pytest.mark.timeout(SECONDS)]
 
 
 @cache

@@ -25,7 +25,7 @@ from tests.support.servers.pebble import Pebble, run_pebble
 from tests.support.servers.receivers import Receiver, web_hook
 from tests.support.system.ssh import Laptop
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.lab, pytest.mark.release, pytest.mark.timeout(1800)]
 
 GUIDES = (
     *("first-application", "deploy", "settings", "ci", "scheduled-jobs", "firewalls-and-cdns", "monitoring"),

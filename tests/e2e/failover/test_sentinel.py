@@ -11,7 +11,7 @@ from tests.support.lab.containers import Container
 from tests.support.lab.images import build_images, load_images
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.lab, pytest.mark.release, pytest.mark.timeout(1200)]
 
 _HERE = Path(__file__).parent
 _IMAGE = str(_HERE / "redis-sentinel")

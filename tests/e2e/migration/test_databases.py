@@ -11,7 +11,7 @@ from tests.support.lab.handovers import deploy_database, migrate, migrate_until,
 from tests.support.lab.swarm import Swarm, both_clusters, web_service
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.lab, pytest.mark.release, pytest.mark.timeout(1800)]
 
 
 @pytest.fixture(scope="module")

@@ -13,7 +13,7 @@ from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.containers import ANSWER, SERVER, Container, containers
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.lab, pytest.mark.release, pytest.mark.timeout(300)]
 
 CLIENTS = Path(__file__).parents[2] / "clients"
 DOCKER = ("docker", "--host", "unix:///run/pyswarm/pyswarm.sock")

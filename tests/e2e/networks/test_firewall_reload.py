@@ -11,7 +11,7 @@ from tests.e2e.networks.firewall_host import SOON
 from tests.support.lab.cluster import Cluster, accepts, fetch, new_hosts
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.lab, pytest.mark.release, pytest.mark.timeout(300)]
 
 PORT = 8080
 RULE = f"DOCKER-USER -i eth0 -p tcp -m conntrack --ctorigdstport {PORT} -j REJECT --reject-with tcp-reset"

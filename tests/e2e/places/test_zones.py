@@ -13,7 +13,7 @@ from tests.support.lab.links import far_away
 from tests.support.lab.shop import Shop, steady_requests
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.release, pytest.mark.timeout(900)]
 _ALL = {"m1", "w1", "w2"}
 _ROUND_TRIP = 40
 

@@ -10,7 +10,7 @@ from tests.support.lab.cluster import fetch
 from tests.support.system.ssh import Laptop
 from tests.support.waiting import wait_for
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.release]
 
 
 @pytest.fixture

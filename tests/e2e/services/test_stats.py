@@ -17,7 +17,7 @@ from tests.support.lab.cluster import HOST_NETWORK, SERVE, Cluster, new_hosts
 from tests.support.lab.routes import curl
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.release, pytest.mark.timeout(600)]
 BUSY = "while :; do :; done"
 LIMITS = ("--limit-cpu", "0.05", "--limit-memory", "50M", "--reserve-memory", "30M", "--reserve-cpu", "0.1")
 SERVICE_LABEL = "container_label_com_docker_swarm_service_name"

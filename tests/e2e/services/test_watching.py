@@ -21,7 +21,7 @@ from tests.support.lab.cluster import HOST_NETWORK, PYSWARM, Cluster, end, fetch
 from tests.support.system.namespaces import thread_in
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.lab, pytest.mark.release, pytest.mark.timeout(300)]
 SOCKET = ("-H", "unix:///run/pyswarm/pyswarm.sock")
 HIDDEN = 80
 """The port of a server that can be reached only from its own container, at 127.0.0.1."""

@@ -9,7 +9,7 @@ import pytest
 from tests.support.lab.cluster import Cluster, fetch, new_hosts
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.release, pytest.mark.timeout(600)]
 PORT = 8080
 
 

@@ -19,7 +19,7 @@ from tests.support.lab.routes import curl
 from tests.support.servers.repositories import CREDENTIALS, new_repository
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.lab, pytest.mark.release, pytest.mark.timeout(1200)]
 
 FILE = "/srv/host/shop/compose.yaml"
 COMPOSE = """

@@ -12,7 +12,7 @@ from tests.support.lab.volumes import volumes
 from tests.support.servers.receivers import TOKEN, web_hook
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.release, pytest.mark.timeout(900)]
 
 ROW = "/var/lib/docker/volumes/data/_data/row"
 """`exec` would fail while a backup pauses the container."""

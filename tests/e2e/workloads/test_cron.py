@@ -15,7 +15,7 @@ from pyswarm.tools.dev.init import OWN_FOLDER
 from tests.support.lab.cluster import HOST_NETWORK, Cluster, ignoring_errors, new_hosts
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.lab, pytest.mark.release, pytest.mark.timeout(1800)]
 
 FOLDER = f"{OWN_FOLDER}/runs"
 MANAGERS = ("m1", "m2", "m3")

@@ -44,36 +44,42 @@ def test_cluster_keeps_all_rules_and_settles(seed: int) -> None:
     print(f"{run.acts.total()} actions, {run.entries} log entries")
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("seed", seeds(DEFAULT_VOLUME_SEEDS))
 def test_cluster_with_volumes_keeps_all_rules_and_settles(seed: int) -> None:
     print(f"to repeat: CLUSTER_SEEDS={seed} pytest {__file__} -k volumes")
     run_once(seed, VolumeSimulation)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("seed", seeds(DEFAULT_IMAGE_SEEDS))
 def test_cluster_with_images_keeps_all_rules_and_settles(seed: int) -> None:
     print(f"to repeat: CLUSTER_SEEDS={seed} pytest {__file__} -k images")
     run_once(seed, ImageSimulation)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("seed", seeds(DEFAULT_ROUTE_SEEDS))
 def test_cluster_with_routes_keeps_all_rules_and_settles(seed: int) -> None:
     print(f"to repeat: CLUSTER_SEEDS={seed} pytest {__file__} -k routes")
     run_once(seed, RouteSimulation)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("seed", seeds(DEFAULT_ENCRYPTION_SEEDS))
 def test_cluster_with_encryption_keeps_all_rules_and_settles(seed: int) -> None:
     print(f"to repeat: CLUSTER_SEEDS={seed} pytest {__file__} -k encryption")
     run_once(seed, EncryptionSimulation)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("seed", seeds(DEFAULT_ENCRYPTION_SEEDS))
 def test_cluster_with_a_conversion_keeps_all_rules_and_settles(seed: int) -> None:
     print(f"to repeat: CLUSTER_SEEDS={seed} pytest {__file__} -k conversion")
     run_once(seed, ConversionSimulation)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("seed", seeds(DEFAULT_NATIVE_SEEDS))
 def test_cluster_with_native_nodes_keeps_all_rules_and_settles(seed: int) -> None:
     print(f"to repeat: CLUSTER_SEEDS={seed} pytest {__file__} -k native")
@@ -93,24 +99,29 @@ if len(seeds()) >= SEEDS_FOR_ALL_ACTIONS:
         print(dict(done))
         assert [act for act in ACTS if not done[act]] == []
 
+    @pytest.mark.release
     def test_images_are_deleted_and_their_holders_replaced() -> None:
         assert {"image deleted", "holder replaced", "late holder replaced"} <= outcomes(
             ImageSimulation, DEFAULT_IMAGE_SEEDS
         )
 
+    @pytest.mark.release
     def test_tasks_start_in_encrypted_networks_and_nodes_switch_their_keys() -> None:
         assert {"encrypted start", "switch"} <= outcomes(EncryptionSimulation, DEFAULT_ENCRYPTION_SEEDS)
         assert any(
             run_once(seed, ConversionSimulation).outcomes["converted"] for seed in seeds(DEFAULT_ENCRYPTION_SEEDS)
         )
 
+    @pytest.mark.release
     def test_both_kinds_of_node_get_tasks() -> None:
         assert {"native task", "task for an engine"} <= outcomes(NativeSimulation, DEFAULT_NATIVE_SEEDS)
 
+    @pytest.mark.release
     def test_canaries_end_in_each_way() -> None:
         found = outcomes(RouteSimulation, DEFAULT_ROUTE_SEEDS)
         assert {"canary promoted", "canary with errors", "canary failed", "old task replaced"} <= found
 
+    @pytest.mark.release
     def test_volumes_are_moved_and_restored_with_failures_at_each_step() -> None:
         found = outcomes(VolumeSimulation, DEFAULT_VOLUME_SEEDS)
         print(found)

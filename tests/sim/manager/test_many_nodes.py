@@ -115,7 +115,7 @@ def no_logs() -> Iterator[None]:
 
 @pytest.mark.timeout(900)
 @pytest.mark.usefixtures("no_logs")
-@pytest.mark.parametrize("nodes", [5, NODES])
+@pytest.mark.parametrize("nodes", [5, pytest.param(NODES, marks=pytest.mark.release)])
 def test_no_node_is_down_and_no_task_moves_when_the_leader_changes_and_when_all_daemons_restart(nodes: int) -> None:
     with asyncio.Runner(loop_factory=ProgramLoop) as runner:
         runner.run(lose_leader_and_all_daemons(nodes))
@@ -123,7 +123,7 @@ def test_no_node_is_down_and_no_task_moves_when_the_leader_changes_and_when_all_
 
 @pytest.mark.timeout(900)
 @pytest.mark.usefixtures("no_logs")
-@pytest.mark.parametrize(("nodes", "interval"), [(5, 0.025), (NODES, 6 / NODES)])
+@pytest.mark.parametrize(("nodes", "interval"), [(5, 0.025), pytest.param(NODES, 6 / NODES, marks=pytest.mark.release)])
 def test_nodes_connect_before_lost_tasks_are_replaced_after_a_power_cut(nodes: int, interval: float) -> None:
     with asyncio.Runner(loop_factory=ProgramLoop) as runner:
         assert runner.run(lose_all_containers(nodes, interval)) == nodes

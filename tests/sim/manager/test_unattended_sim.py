@@ -12,7 +12,7 @@ from manager.state.store import Store
 from tests.support.cluster_sim.run import run_seed, seeds
 from tests.support.cluster_sim.unattended_run import UnattendedSimulation, UnattendedVolumeSimulation
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 SEEDS = {UnattendedSimulation: seeds("0-9"), UnattendedVolumeSimulation: seeds("0-2")}
 
 

@@ -20,7 +20,7 @@ from worker.network.peers import link
 from worker.network.peers.tracker import Peers
 from worker.volumes.rules import CopyClocks
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.release, pytest.mark.timeout(600)]
 
 Patch = pytest.MonkeyPatch
 MOST_SEEDS = 40

@@ -68,7 +68,7 @@ def command_paths(command: click.Command) -> Iterator[str]:
 
 
 @pytest.mark.parametrize("name", sorted(COMMANDS))
-@pytest.mark.slow
+@pytest.mark.release
 def test_every_command_loads_and_has_help(name):
     paths = [name, *(f"{name} {rest}" for rest in command_paths(cli.get_command(None, name)))]
     for path, (shown, modules) in zip(paths, loaded_by(*(f"{path} --help" for path in paths)), strict=True):

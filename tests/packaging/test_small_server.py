@@ -20,6 +20,8 @@ _TIMEOUT = 1200
 _WORKERS = "for n in $(seq 150); do dd if=/dev/zero bs=10M count=1 | sleep 1d & sleep 0.3; done; wait"
 """Outlives the kills of its processes, each of which is much smaller than the shop."""
 _CREATE = "pyswarm service create --detach --no-resolve-image --restart-condition none --stop-grace-period 1s"
+with_the_engine = pytest.mark.parametrize("server", ["docker"], indirect=True)
+with_each_executor = pytest.mark.parametrize("server", ["docker", "native"], indirect=True)
 
 
 class Server:
@@ -66,22 +68,19 @@ class Server:
 
 
 @pytest.fixture(scope="module")
-def server() -> Iterator[Server]:
+def server(request: pytest.FixtureRequest) -> Iterator[Server]:
+    """Start a machine with the executor that the parameter names."""
     with virtual_machines() as machines:
         machines.vagrant("up", "m1")
         # With swap, the kernel would split the shop's huge pages, and free their zeros.
         machines.on("m1", "echo never >/sys/kernel/mm/transparent_hugepage/enabled")
+        if request.param == "native":
+            machines.on("m1", "pyswarm leave --force; /pyswarm/vagrant/install native")
+            machines.on("m1", f"pyswarm init --advertise-addr {ADDRESSES['m1']} --executor native")
         yield Server(machines)
 
 
-@pytest.fixture(scope="module", params=["docker", "native"])
-def each_executor(server: Server, request: pytest.FixtureRequest) -> None:
-    """Switch the executor. There is no way back, so the tests that need the engine come first."""
-    if request.param == "native":
-        server.run("pyswarm leave --force; /pyswarm/vagrant/install native")
-        server.run(f"pyswarm init --advertise-addr {ADDRESSES['m1']} --executor native")
-
-
+@with_the_engine
 @pytest.mark.parametrize(
     ("builder", "step"),
     [("auto", "dd if=/dev/zero of=/dev/null bs=800M count=1"), ("node", _WORKERS)],
@@ -96,6 +95,7 @@ def test_build_that_lacks_memory_fails_and_says_so(server, builder, step) -> Non
     assert "ran out of memory: run the command with `--builder client`" in output
 
 
+@with_the_engine
 def test_postgresql_under_load_on_a_full_server_is_left_alone(server) -> None:
     """The tables are larger than the remaining page cache."""
     with server.service("db", "--env POSTGRES_PASSWORD=test postgres:17"):
@@ -111,7 +111,8 @@ def test_postgresql_under_load_on_a_full_server_is_left_alone(server) -> None:
     assert "number of failed transactions: 0 " in output
 
 
-def test_release_without_memory_for_two_never_kills_the_serving_task(server, each_executor) -> None:
+@with_each_executor
+def test_release_without_memory_for_two_never_kills_the_serving_task(server) -> None:
     hold = f"/bin/dd if=/dev/zero of=/held bs={server.mebibytes('MemAvailable') * 7 // 10}M count=1"
     script = f"mkfifo /held; (head -c 1 >/dev/null; httpd -f) </held & exec {hold}"
     web = {"image": "busybox", "command": ["sh", "-c", script], "ports": ["8089:80"]}
@@ -136,8 +137,9 @@ def test_release_without_memory_for_two_never_kills_the_serving_task(server, eac
         server.until("! pgrep -ox dd >/dev/null && echo gone")
 
 
+@with_each_executor
 @pytest.mark.parametrize("has_swap", [False, True], ids=["no-swap", "swap"])
-def test_task_of_many_small_processes_ends_as_a_whole(server, each_executor, has_swap) -> None:
+def test_task_of_many_small_processes_ends_as_a_whole(server, has_swap) -> None:
     with (
         server.swap() if has_swap else nullcontext(),
         server.surviving_shop(server.mebibytes("MemAvailable") * 3 // 5),

@@ -3,10 +3,13 @@
 The import replaces functions of `os`, so the tests' own process must not import this module.
 """
 
+import sys
+
 from tests.support.raft.disks import Disk
 
+assert "raft" not in sys.modules, "it would keep references to the original functions"
 DISK = Disk()
-DISK.install()  # before the imports below, because some of these modules keep references to the functions
+DISK.install()
 
 import grpc  # noqa: E402, F401
 

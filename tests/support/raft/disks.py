@@ -13,9 +13,6 @@ from collections.abc import Callable
 from pathlib import Path
 from random import Random
 
-from raft import codec
-from raft.messages import Entry
-
 _SECTOR = 512
 _SYNC_SECONDS = 0.003
 
@@ -163,7 +160,3 @@ def _without_sectors(written: bytes, synced: int, rng: Random) -> bytes:
             first, last = max(start, synced), min(start + _SECTOR, len(written))
             left[first:last] = bytes(last - first)
     return bytes(left)
-
-
-def entry(index: int, term: int = 1, size: int = 20) -> Entry:
-    return Entry(codec.encode_proposal(b"%d" % index, b"x" * size), index, term)

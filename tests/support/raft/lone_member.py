@@ -10,7 +10,7 @@ from raft.algorithm import events as ev
 from raft.algorithm.algorithm import Algorithm
 from raft.api import Timing
 from raft.applier import Applier
-from raft.messages import Message
+from raft.messages import Entry, Message
 from raft.storage import state as storage
 from raft.storage.snapshot import SnapshotWriter
 from tests.support.raft.managers import Notebook
@@ -96,3 +96,7 @@ class LoneMember:
 
 def load(folder: Path, cluster_id: str, node_id: str, unlock_key: bytes = b"") -> storage.State:
     return storage.load(folder, cluster_id, node_id, sync, unlock_key)
+
+
+def entry(index: int, term: int = 1, size: int = 20) -> Entry:
+    return Entry(codec.encode_proposal(b"%d" % index, b"x" * size), index, term)

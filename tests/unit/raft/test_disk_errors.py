@@ -26,8 +26,7 @@ from raft.storage.seal import DataKey
 from raft.storage.snapshot import Snapshot, SnapshotWriter
 from raft.transport.snapshots import receive_snapshot
 from tests.support.file_operations import SECTOR, bad_sector, counted
-from tests.support.raft.disks import entry
-from tests.support.raft.lone_member import LoneMember, load
+from tests.support.raft.lone_member import LoneMember, entry, load
 from tests.support.raft.managers import until
 
 CLUSTER, NODE = new_id(), new_id()

@@ -21,7 +21,8 @@ from raft.storage.frame import Damaged, Torn, frame, read_frames
 from raft.storage.journal import Journal
 from raft.storage.keys import create_keys
 from tests.support.file_operations import Died, counted
-from tests.support.raft.disks import Platter, entry, lose_power
+from tests.support.raft.disks import Platter, lose_power
+from tests.support.raft.lone_member import entry
 
 CLUSTER, NODE = new_id(), new_id()
 

@@ -35,11 +35,21 @@ def background_tasks():
             yield ":".join(stack[0]), task
 
 
+async def is_being_cancelled(task):
+    return task._must_cancel
+
+
 async def respond(name):
-    """Raise an error in one task of the function `name`. Return the names of the tasks from before that."""
+    """Raise an error in one task of the function `name`. Return the names of the tasks from before that.
+
+    Return none if the error is lost, because the task's timeout has expired at the same moment.
+    """
     found = list(background_tasks())
     for task in [task for each, task in found if each == name][:1]:
+        checking = asyncio.create_task(is_being_cancelled(task))  # runs just before the task gets the error
         task._fut_waiter.set_exception(InjectedError(name))
+        if await checking:
+            return []
     return [[each, task.get_name()] for each, task in found]
 
 

@@ -15,11 +15,16 @@ ABOUT_TIMING = (
     "tests/e2e/failover/",
     "tests/e2e/places/",
     "tests/e2e/remote/test_lost_manager.py",
+    "tests/e2e/routes/test_updates.py",
     "tests/e2e/stalls/",
     "tests/e2e/test_application.py",
     "tests/e2e/volumes/test_homes.py",
+    "tests/e2e/volumes/test_upgrade.py",
 )
-"""The tests whose faults last about as long as the default timeouts, or that show what these timeouts achieve."""
+"""The tests whose faults last about as long as the default timeouts, or that show what these timeouts achieve.
+
+The factor also multiplies a test's own heartbeat period, so tests that wait for the loss of a node with one are here.
+"""
 
 
 def timeout_factor_of(file: str) -> int:

@@ -152,7 +152,8 @@ def check_watch_sees_only_users(reader: Reader, ana: Browser) -> None:
         assert re.search(r"GET /: \d+ of \d+ failed", reader.do(deploy, exit_code=1))
     anonymous = Browser(reader, "anonymous")
     with visits(lambda: anonymous.open().status == 302):
-        assert re.search(r"GET /: (\d+) of \1 got a redirect", reader.do(deploy))
+        # The page is listed as worse only if the release starts before the redirects have lasted a few seconds.
+        assert re.search(r"\d+ requests on 1 path, (none worse|1 worse\s+GET /: (\d+) of \2 got a)", reader.do(deploy))
     assert ana.open().status == 500
     program.write_text(good)
     reader.do(deploy)

@@ -288,7 +288,9 @@ async def test_ttl_is_shown_and_removes_a_new_stack_with_its_volume(pyswarm, nod
     assert listed.stderr.startswith(f"{note} in 1h59m")
     assert note in (await pyswarm("stack", "explain", "shop")).stderr
     cluster.clock.advance(2 * 3600 * 10**9)
-    await nodes.follow_orders(15)
+    for _ in range(15):
+        await nodes.change("w2")  # the controllers notice the time only after a write
+        await nodes.follow_orders()
     assert (cluster.services, nodes.volume, cluster.store.network_by_name("shop_default")) == ({}, None, None)
 
 
@@ -347,7 +349,7 @@ async def test_drain_warns_if_a_task_starts_elsewhere_without_its_data(pyswarm, 
 
 async def test_drain_moves_the_volumes_on_request_and_only_this_time(pyswarm, nodes):
     drained = await nodes.run("node update --availability drain --move-volumes w1")
-    assert (drained.exit, drained.lines[-2]) == (0, "shop_data: moved to w2")
+    assert (drained.exit, drained.lines[-2:-1]) == (0, ["shop_data: moved to w2"]), drained
     assert nodes["w1"].spec.labels == {MOVE_ON_DRAIN: "true"}
     await pyswarm("node", "update", "--availability", "active", "w1")
     assert nodes["w1"].spec.labels == {}

@@ -57,7 +57,10 @@ class VolumeAgents:
         await self.change(hostname, status=replace(self[hostname].status, state=state))
 
     async def report(self, hostname: str, **fields) -> None:
-        await self.change(hostname, volumes=replace(self[hostname].volumes, **fields))
+        """Report only changes, like an agent. A report gives the node a new version, so an update can conflict."""
+        volumes = replace(self[hostname].volumes, **fields)
+        if volumes != self[hostname].volumes:
+            await self.change(hostname, volumes=volumes)
 
     async def follow_orders(self, times: int = 1, **result) -> None:
         """Install the volumes on their homes, and end all jobs. `result` has fields for each job's status."""

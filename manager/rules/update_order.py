@@ -27,7 +27,7 @@ from manager.rules.bindings import absent_volume, exclusive_volumes
 from manager.rules.clients import listens, open_ports_of
 from manager.rules.members import quorum_of
 from manager.rules.paths import is_only_place
-from manager.rules.releases import has_mark, member_of, safe_release_of, services_of, unpacked
+from manager.rules.releases import changed_services, has_mark, member_of, safe_release_of, services_of, unpacked
 from manager.rules.sidecars import is_sidecar, members_of, tasks_beside
 from manager.rules.tasks import replicas_of
 from manager.rules.unnamed import passes_to, unnamed_data_of
@@ -252,7 +252,7 @@ def is_exclusive(view: View, service: Service) -> bool:
 
 def planned_order(view: View, service: Service) -> UpdateOrder | None:
     """Return the order that the plan of a release gives the service's update; None if its settings decide."""
-    release = safe_release_of(view, service)
+    release = _release_with_plan(view, service)
     if release is None:
         return None
     member = member_of(release, service)
@@ -267,6 +267,19 @@ def planned_order(view: View, service: Service) -> UpdateOrder | None:
     if not has_mark(release, service) or release.cause is not None:
         return None
     return UpdateOrder.STOP_FIRST if stops_first else UpdateOrder.START_FIRST
+
+
+def _release_with_plan(view: View, service: Service) -> Release | None:
+    """Return the release whose plan applies to the service.
+
+    The update or revert of a superseded release goes on until the newest release gives the service its spec.
+    """
+    newest = safe_release_of(view, service)
+    if newest is None or service.release is None:
+        return newest
+    if any(member.name == service.spec.name for member in changed_services(newest)):
+        return view.get(Release, service.release.id)
+    return newest
 
 
 def may_run_twice(view: View, service: Service, task: Task) -> bool:

@@ -35,7 +35,7 @@ def test_earlier_failures_do_not_return(seed: int) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", seeds("5,14,22,26,36,38"))
+@pytest.mark.parametrize("seed", seeds("5,14,22,26,36,38,173"))
 def test_broken_versions_do_not_serve_for_long(seed: int) -> None:
     check(BrokenSimulation(seed), f"--broken {seed}")
 

@@ -85,10 +85,21 @@ class Lifecycle:
 
     async def release(self, container: NativeContainer) -> str:
         """Let the task's program run. Return the runtime's error, if any. The runtime refuses a second release."""
+        assert container.state.monitor is not None
+        start = asyncio.create_task(process.run(container.runtime.command("start", container.id)))
+        ended = asyncio.create_task(container.state.monitor.wait())
         try:
-            code, errors = await process.run(container.runtime.command("start", container.id))
+            await asyncio.wait((start, ended), return_when=asyncio.FIRST_COMPLETED)
+            if not start.done():  # crun would wait forever for a first process that was killed meanwhile
+                ended.result()
+                return ""
+            code, errors = start.result()
         except OSError as error:
             return str(error)
+        finally:
+            start.cancel()
+            ended.cancel()
+            await asyncio.wait((start, ended))
         return (monitor.runtime_error(errors) or f"exit code {code}") if code else ""
 
     def record_end(self, container: NativeContainer, error: str = "") -> None:

@@ -15,7 +15,10 @@ from core.linux.cgroups import layout
 from core.model import ContainerSpec, HealthCheck, Mount, MountType, PortConfig, Task, TaskSpec
 from worker.executor.health_checks import command_of, effective_check
 from worker.executor.native import health, process
+from worker.executor.native.container import NativeContainer
+from worker.executor.native.folder import TaskFolder
 from worker.executor.native.health import CheckResult, Health, HealthStatus
+from worker.executor.native.lifecycle import Lifecycle
 from worker.executor.native.monitor import exit_code_of, runtime_error
 from worker.executor.native.process import ProcessId
 from worker.executor.native.records import (
@@ -28,7 +31,7 @@ from worker.executor.native.records import (
     write_record,
     write_state,
 )
-from worker.executor.native.runtime import find_runtime, usable_runtimes
+from worker.executor.native.runtime import Runtime, find_runtime, usable_runtimes
 from worker.executor.signals import parse_signal
 from worker.task_errors import TaskError
 
@@ -174,6 +177,16 @@ async def test_process_that_has_reused_a_pid_is_neither_signalled_nor_awaited() 
         own.signal(signal.SIGTERM)
         await own.wait()
         assert child.poll() == -signal.SIGTERM
+
+
+async def test_start_ends_if_the_container_is_killed_while_the_runtime_waits_for_it(tmp_path: Path) -> None:
+    runtime = tmp_path / "runtime"
+    with subprocess.Popen(["sleep", "100"]) as monitor:  # noqa: ASYNC220
+        runtime.write_text(f"#!/bin/sh\nkill {monitor.pid}\nexec sleep infinity\n")
+        runtime.chmod(0o755)
+        container = NativeContainer(RECORD, TaskFolder(tmp_path), Runtime(str(runtime), tmp_path), print)
+        container.state = replace(STATE, monitor=ProcessId.of(monitor.pid))
+        assert await Lifecycle(networks=None, volumes=None).release(container) == ""
 
 
 async def test_program_gets_no_variable_of_the_daemon(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -174,6 +174,8 @@ class Host:
         if not self._image.exists():
             raise LabError(f"{self.name} has no file system of its own: create it with `pyswarm dev up --disk-size`")
         self.cut()  # first, so that other hosts do not hear of the disk's errors
+        # ext4 can report success for a sync whose data the shutdown drops. The daemon must not tell its local clients.
+        _send_signal(self._daemons(), signal.SIGSTOP)
         own_disk.shut_down(self.path(str(DEFAULT_STATE_DIR)), self._image)
         self.poweroff()
 

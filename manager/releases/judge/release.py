@@ -104,6 +104,10 @@ class Judge:
             return self._in_release(member, service)
         if service is not None and earlier is not None and has_mark(release, service, is_revert=True):
             standing = ServiceJudge(self._view, release, member, service, earlier, self._now).standing(self._routes)
+            stopping = self._while_tasks_stop(service.id)
+            if standing.progress is Progress.DONE and stopping.progress is Progress.RETIRING:
+                # Connection pools use the failed tasks until these have stopped.
+                return replace(standing, progress=Progress.REVERTING, active_until=stopping.active_until)
             return replace(standing, progress=_OF_REVERT.get(standing.progress, Progress.REVERTING))
         if release.state == State.REVERTING and needs_revert(release, member, service):
             if service is not None and earlier is None:

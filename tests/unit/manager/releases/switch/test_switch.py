@@ -175,6 +175,17 @@ def test_sidecar_is_refused_during_a_switch_with_advice_that_fits():
         site.send(app("shop_web", "web:3"), SIDECAR)
 
 
+def test_revert_ends_when_the_failed_tasks_have_stopped(site: Site):
+    site.send(web("web:2"))
+    site.run(8)
+    site.keeps_running = {task.id for task in site.running(site.named("web").id) if task.is_on_trial}
+    site.write(lambda tx: cancel_release(tx, "shop", "ann"))
+    site.run(20)
+    assert (release_of(site, 2).state, site.of_route()) == (State.REVERTING, OLD)
+    site.keeps_running = set()
+    assert site.finish(2).state == State.REVERTED
+
+
 def test_revert_of_a_switch_brings_a_removed_sidecar_back():
     site = Site()
     site.deploy(app("shop_web", "web:1"), SIDECAR)

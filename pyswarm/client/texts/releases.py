@@ -156,15 +156,20 @@ def _how_to_go_back(release: api.Release, converted: Sequence[api.ReleasedServic
             continue
         yield f"    pyswarm volume backups {volume}"
         yield f"    pyswarm volume restore {volume} --from SNAPSHOT"
+    if command := _command_to_return(release):
+        yield "Then deploy the earlier files, or run:"
+        yield f"    {command}"
+    else:
+        yield "Then deploy the earlier files."
+
+
+def _command_to_return(release: api.Release) -> str:
+    """Return the rollback that leads away from a release that has not succeeded; empty if there is none."""
     command = f"pyswarm stack rollback {release['Stack']}"
     # Without a number, a rollback skips a reverted release, and repeats a failed rollback.
     if release["State"] == State.REVERTED or release.get("IsRollback"):
-        if "Previous" not in release:
-            yield "Then deploy the earlier files."
-            return
-        command += f" {release['Previous']}"
-    yield "Then deploy the earlier files, or run:"
-    yield f"    {command}"
+        return f"{command} {release['Previous']}" if "Previous" in release else ""
+    return command
 
 
 def spared_lines(release: api.Release) -> Iterator[str]:
@@ -222,6 +227,11 @@ def ending(release: api.Release, errors: Sequence[str] = (), mounted: Sequence[s
         return
     if converted:
         yield f"{name} failed. A task that still converts its data goes on: see `pyswarm stack explain {stack}`"
+        return
+    if release.get("IsRollback"):
+        yield f"{name} failed. Its changes stay, but a service whose new tasks fail in a switch keeps its old ones"
+        if command := _command_to_return(release):
+            yield f"Correct the cause and deploy again, or return to the last release that succeeded: {command}"
         return
     existed = any(item["Action"] != Action.CREATE for item in release["Services"])
     yield f"{name} failed. {what_stays(stack, existed)}"

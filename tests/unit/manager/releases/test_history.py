@@ -6,11 +6,23 @@ from dataclasses import replace
 import pytest
 
 from core.errors import FailedPrecondition, InvalidArgument, ResourceExhausted
-from core.model import ConfigSpec, EndpointSpec, FileTarget, PortConfig, Release, Secret, SecretReference, SecretSpec
+from core.model import (
+    ConfigSpec,
+    EndpointSpec,
+    FileTarget,
+    PortConfig,
+    Release,
+    Secret,
+    SecretReference,
+    SecretSpec,
+    TaskState,
+)
 from core.settings.labels import STACK, STACK_RECORD
 from core.settings.releases import Outcome, Revert, State
 from manager.rules.releases import releases_of
 from manager.transactions import secrets_and_configs
+from pyswarm.client.texts.releases import ending
+from pyswarm.daemon.wire.releases import show_release
 from tests.support.memory.releases import migration, release_of, server
 from tests.support.memory.shop import Shop
 
@@ -68,6 +80,21 @@ def test_rollback_of_a_failed_release_leads_to_the_last_good_state() -> None:
         shop.deploy(server("web", image), revert=Revert.NEVER)
     assert shop.deploy(is_rollback=True).state == State.SUCCEEDED
     assert shop.images() == {"web": "web:1"}
+
+
+def test_advice_after_a_failed_rollback_leads_to_the_last_good_state() -> None:
+    shop = Shop()
+    for image in ("web:1", "web:2"):
+        shop.deploy(server("web", image))
+    shop.send(is_rollback=True, revert=Revert.NEVER)
+    shop.run(3)
+    new = next(task for task in shop.running(shop.named("web").id) if task.spec.container.image == "web:1")
+    shop.report(new.id, TaskState.FAILED, 1)
+    failed = shop.finish(3)
+    assert failed.state == State.FAILED
+    assert list(ending(show_release(failed, {})))[-1].endswith(": pyswarm stack rollback shop 2")
+    assert shop.deploy(is_rollback=True, rollback_to=2).state == State.SUCCEEDED
+    assert shop.images() == {"web": "web:2"}
 
 
 @pytest.mark.parametrize("images", [["m:1"], ["fails:1", "m:1"]])

@@ -5,6 +5,9 @@ import subprocess
 from collections.abc import Sequence
 
 TIMEOUT = 60.0
+NEW_SESSION = "setsid"
+"""The program of util-linux that runs a command in its own session, with the same process ID. Builds of Python for an
+old C library, such as conda's, lack this option of `os.posix_spawn`."""
 
 
 def run_program(command: Sequence[str], stdin: str = "", timeout: float = TIMEOUT) -> subprocess.CompletedProcess[str]:

@@ -5,6 +5,7 @@ import ssl
 from typing import Any
 
 from core.errors import PermissionDenied, Unauthenticated
+from core.memory_files import create_memory_file
 from identity.model import NodeIdentity, PemBundle, identity_of
 
 
@@ -23,7 +24,7 @@ def tls_context(bundle: PemBundle, server_side: bool) -> ssl.SSLContext:
 
 def load_certificate(context: ssl.SSLContext, key_and_chain: bytes) -> None:
     # The ssl module reads keys only from files. This file is in memory and has no name, so other users cannot open it.
-    descriptor = os.memfd_create("certificate", os.MFD_CLOEXEC)
+    descriptor = create_memory_file("certificate")
     with os.fdopen(descriptor, "wb") as file:
         file.write(key_and_chain)
         file.flush()

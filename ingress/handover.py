@@ -3,24 +3,19 @@
 A listening socket stays open until its last duplicate is closed. New connections wait until a relay accepts them.
 """
 
-import ctypes
 import errno
 import os
 import socket
 from contextlib import suppress
 from pathlib import Path
 
-_PIDFD_GETFD = 438
-"""The number of the system call pidfd_getfd(2), which Python lacks. It is the same on all of Linux's architectures
-that Docker supports."""
-
-_libc = ctypes.CDLL(None, use_errno=True)
+from core.linux import pidfds
 
 
 def listening_sockets(pid: int) -> list[socket.socket]:
     """Return duplicates of the TCP sockets on which the process listens. Raises OSError if the kernel refuses."""
     found: list[socket.socket] = []
-    process = os.pidfd_open(pid)
+    process = pidfds.open_process(pid)
     try:
         for file in Path(f"/proc/{pid}/fd").iterdir():
             with suppress(FileNotFoundError):  # the process has closed the file
@@ -41,10 +36,12 @@ def listening_sockets(pid: int) -> list[socket.socket]:
 
 def _duplicate(process: int, file: int) -> socket.socket:
     """Raises FileNotFoundError if the process has closed the file, and another OSError if the kernel refuses."""
-    duplicate = _libc.syscall(_PIDFD_GETFD, process, file, 0)
-    if duplicate < 0:
-        number = ctypes.get_errno()
-        raise (FileNotFoundError if number == errno.EBADF else OSError)(number, os.strerror(number))
+    try:
+        duplicate = pidfds.duplicate_file(process, file)
+    except OSError as error:
+        if error.errno == errno.EBADF:
+            raise FileNotFoundError(*error.args) from None
+        raise
     return socket.socket(fileno=duplicate)
 
 

@@ -11,9 +11,11 @@ from contextlib import suppress
 from pathlib import Path
 
 from core.errors import Unavailable
+from core.linux import pidfds
 from core.linux.priority import protect_from_oom_killer
 from core.linux.systemd import reserve_for_relay
 from core.logs import logger
+from core.programs import NEW_SESSION
 from core.transport.pipes import reading
 from ingress.control import READY, Settings
 
@@ -76,9 +78,9 @@ async def _start(name: str, command: list[str], files: Sequence[int], ready: str
     """
     read_end, write_end = os.pipe()
     try:
-        pid = os.posix_spawn(  # noqa: ASYNC221 - posix_spawn does not wait for the process
-            command[0],
-            command,
+        pid = os.posix_spawnp(  # noqa: ASYNC221 - posix_spawn does not wait for the process
+            NEW_SESSION,
+            [NEW_SESSION, *command],
             os.environ,
             file_actions=[
                 (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0),
@@ -87,7 +89,6 @@ async def _start(name: str, command: list[str], files: Sequence[int], ready: str
                 # The process inherits these files. The daemon's other child processes do not.
                 *((os.POSIX_SPAWN_DUP2, file, file) for file in files),
             ],
-            setsid=True,
         )
     except OSError as error:
         os.close(read_end)
@@ -104,11 +105,11 @@ async def _start(name: str, command: list[str], files: Sequence[int], ready: str
 async def end(pid: int, number: int, within: float) -> bool:
     """Send the signal `number` to the process, and return whether it ends within `within` seconds."""
     try:
-        process = os.pidfd_open(pid)
+        process = pidfds.open_process(pid)
     except ProcessLookupError:
         return True
     try:
-        signal.pidfd_send_signal(process, number)
+        pidfds.send_signal(process, number)
         return await _readable(process, within)
     except ProcessLookupError:
         return True

@@ -4,7 +4,6 @@ import gc
 import os
 import random
 import signal
-import sys
 from collections.abc import Iterator
 
 import pytest
@@ -29,14 +28,6 @@ if not _NEW_INPUTS:
 signal.signal(signal.SIGINT, signal.default_int_handler)
 gc.set_threshold(20_000, 20, 100)  # the default of 700 objects costs the simulations a fifth of their time
 gc.disable()  # until the tests are collected: imports leave little garbage
-
-
-def pytest_configure() -> None:
-    if sys.platform == "linux" and not hasattr(os, "memfd_create"):
-        raise pytest.UsageError(
-            "the daemon needs os.memfd_create, which this build of Python lacks, like conda's. Delete .venv, and "
-            "use your system's Python: PYTHON=/usr/bin/python3 scripts/test"
-        )
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -17,6 +17,8 @@ import uvloop
 
 from core.errors import Internal, PyswarmError, Unavailable
 from core.linux.priority import THIS_PROCESS, remove_protection
+from core.memory_files import create_memory_file
+from core.programs import NEW_SESSION
 from worker.bulk.messages import Message, failure, pack, unpack
 
 CONNECTION = 3
@@ -35,7 +37,7 @@ async def run(module: str, request: Message, calls: Calls, connection: socket.so
     When this function returns or is cancelled, all processes of the child have ended.
     """
     ours, theirs = socket.socketpair()
-    with ours, open(os.memfd_create("output"), "rb") as output:  # noqa: ASYNC230 - the file is in memory
+    with ours, open(create_memory_file("output"), "rb") as output:  # noqa: ASYNC230 - the file is in memory
         with theirs:
             pid = _spawn(module, theirs, output, connection)
         try:
@@ -53,11 +55,11 @@ def _spawn(module: str, control: socket.socket, output: IO[bytes], connection: s
     """Start the child with posix_spawn, because a forked process could wait forever for one of gRPC's locks."""
     files = (control.fileno(), output.fileno(), output.fileno(), (connection or control).fileno())
     actions = [(os.POSIX_SPAWN_DUP2, file, number) for number, file in enumerate(files)]
-    command = [*_UNSHARE, sys.executable, "-P", "-m", module]
+    command = [NEW_SESSION, *_UNSHARE, sys.executable, "-P", "-m", module]
     try:
-        return os.posix_spawnp(command[0], command, os.environ, file_actions=actions, setsid=True)
+        return os.posix_spawnp(command[0], command, os.environ, file_actions=actions)
     except OSError as error:
-        raise Unavailable(f"cannot run unshare, from the package util-linux: {error.strerror}") from None
+        raise Unavailable(f"cannot run {NEW_SESSION}, from the package util-linux: {error.strerror}") from None
 
 
 async def _respond(control: socket.socket, request: Message, calls: Calls) -> bool:

@@ -4,6 +4,7 @@ import os
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 
+from core.memory_files import create_memory_file
 from core.settings.backup_credentials import SSH_KEY, SSH_KNOWN_HOSTS, is_sftp, ssh_files
 
 _OPTIONS = {SSH_KEY: "IdentityFile", SSH_KNOWN_HOSTS: "UserKnownHostsFile"}
@@ -35,7 +36,7 @@ def _destination(url: str) -> str:
 @contextmanager
 def _file_in_memory(content: bytes) -> Iterator[str]:
     """Yield the path of a private file that reaches no disk. ssh closes the descriptors that it inherits."""
-    with os.fdopen(os.memfd_create("ssh"), "wb", buffering=0) as file:
+    with os.fdopen(create_memory_file("ssh"), "wb", buffering=0) as file:
         os.fchmod(file.fileno(), 0o600)
         file.write(content)
         yield f"/proc/{os.getpid()}/fd/{file.fileno()}"

@@ -9,6 +9,7 @@ from pathlib import Path
 from subprocess import PIPE
 
 from core.errors import Unavailable
+from core.memory_files import create_memory_file
 from worker.volumes import rsync_blocks, rsync_files, rsync_jail, rsync_output
 from worker.volumes.rsync_blocks import LARGE, File
 from worker.volumes.rsync_destination import Destination
@@ -71,7 +72,7 @@ class Source:
         source = f"/{rsync_jail.SOURCE.name}/"
         target = f"rsync://127.0.0.1:{self._listener.getsockname()[1]}/{rsync_jail.MODULE}/"
         command = [*rsync_jail.SENDER, *self._flags, *flags, source, target]
-        with open(os.memfd_create("paths"), "w+b") as listed:  # noqa: ASYNC230 - the file is in memory
+        with open(create_memory_file("paths"), "w+b") as listed:  # noqa: ASYNC230 - the file is in memory
             # Without `./`, rsync would skip names that begin with `#` or `;`.
             listed.writelines(b"./%b\0" % os.fsencode(path) for path in paths)
             listed.seek(0)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import click
 
-from core.errors import FailedPrecondition, InvalidArgument
+from core.errors import InvalidArgument
 from core.model import GenericResource
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import Choice, IntRange
@@ -123,12 +123,6 @@ def daemon(
     log_format: str,
     log_level: str,
 ) -> int:
-
-    if not hasattr(os, "memfd_create"):  # such builds also cannot start the relay in a session of its own
-        raise FailedPrecondition(
-            f"{sys.executable} was built for an old C library and lacks os.memfd_create: install pyswarm with your "
-            "distribution's Python"
-        )
     generic = parse_generic_resources(generic_resource)
     # Stop grpc from printing a line for every failed handshake. This must precede the import of grpc.
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")

@@ -16,6 +16,7 @@ from core.docker.images import MAX_BLOB
 from core.docker.oci import Descriptor
 from core.errors import FailedPrecondition
 from core.files import make_private_folder, write_all
+from core.memory_files import create_memory_file
 from pyswarm.common.builds.docker import Docker, Output
 from pyswarm.common.builds.listing import MAX_SIZE, parse_listing, write_folder
 from pyswarm.common.builds.recipe import Recipe, Sources
@@ -131,7 +132,7 @@ class NodeBuilds:
 
 def _in_memory(secret: bytes, stack: ExitStack) -> Path:
     """Return the path of a file that is on no disk, and that only root can read."""
-    descriptor = os.memfd_create("secret")
+    descriptor = create_memory_file("secret")
     stack.callback(os.close, descriptor)
     write_all(descriptor, secret)
     return Path(f"/proc/{os.getpid()}/fd/{descriptor}")

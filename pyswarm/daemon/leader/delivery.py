@@ -13,6 +13,7 @@ from urllib.parse import unquote
 import aiohttp
 
 from core.files import write_all
+from core.memory_files import create_memory_file
 from core.model import Notification
 from core.text import printable
 from core.words import shortened
@@ -79,7 +80,7 @@ async def _run_apprise(request: str, events: defaultdict[str, list[str]]) -> tup
             if event == "sending":
                 timeout.reschedule(asyncio.get_running_loop().time() + TIMEOUT)
 
-    stdin = os.memfd_create("message")  # arguments are visible to all users
+    stdin = create_memory_file("message")  # arguments are visible to all users
     try:
         write_all(stdin, request.encode())
         os.lseek(stdin, 0, os.SEEK_SET)

@@ -11,6 +11,7 @@ import grpc
 import pytest
 
 from core.errors import InvalidArgument, PermissionDenied, Unauthenticated, Unavailable, Untrusted
+from core.memory_files import create_memory_file
 from core.model import Role
 from identity.credentials import Credentials
 from identity.tls import verified_peer
@@ -242,7 +243,7 @@ def test_peer_without_a_certificate_is_refused() -> None:
 def test_file_with_the_key_is_closed_after_use() -> None:
     Issuer().credentials().tls_context(server_side=False)
     assert not [name for name in open_files() if "memfd:" in name]
-    with os.fdopen(os.memfd_create("certificate")):  # proves that `open_files` finds such a file
+    with os.fdopen(create_memory_file("certificate")):  # proves that `open_files` finds such a file
         assert [name for name in open_files() if "memfd:" in name]
 
 

@@ -5,12 +5,14 @@ See worker/programs.py for why this does not use asyncio's subprocesses.
 
 import asyncio
 import os
-import signal
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from subprocess import DEVNULL, Popen
 from typing import NamedTuple
+
+from core.linux import pidfds
+from core.memory_files import create_memory_file
 
 _START_TIME_FIELD = 19
 """The position of the start time in /proc/PID/stat, after the program's name."""
@@ -34,7 +36,7 @@ class ProcessId(NamedTuple):
     def open(self) -> int | None:
         """Return a pidfd, or None if the process does not exist any more."""
         try:
-            pidfd = os.pidfd_open(self.pid)
+            pidfd = pidfds.open_process(self.pid)
         except OSError:
             if self._exists():
                 raise
@@ -49,7 +51,7 @@ class ProcessId(NamedTuple):
         if (pidfd := self.open()) is not None:
             try:
                 with suppress(ProcessLookupError):
-                    signal.pidfd_send_signal(pidfd, number)
+                    pidfds.send_signal(pidfd, number)
             finally:
                 os.close(pidfd)
 
@@ -70,7 +72,7 @@ def environment() -> dict[str, str]:
 async def exit_code(child: Popen[bytes]) -> int:
     """Wait until the child has ended, and return its exit code. Cancelling the call leaves the child running."""
     if child.returncode is None:
-        await _ended(os.pidfd_open(child.pid))
+        await _ended(pidfds.open_process(child.pid))
     return child.wait()
 
 
@@ -84,7 +86,7 @@ async def run(
 
     The command inherits `descriptors`, and gets `variables` beside those of `environment`.
     """
-    with open(os.memfd_create("errors"), "rb") as errors:  # noqa: ASYNC230 - it is in memory
+    with open(create_memory_file("errors"), "rb") as errors:  # noqa: ASYNC230 - it is in memory
         child = Popen(  # noqa: ASYNC220 - it does not wait
             command,
             stdin=DEVNULL,

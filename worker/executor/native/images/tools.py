@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
 
 from core.files import write_all
+from core.memory_files import create_memory_file
 from worker.executor.native.images.names import auth_file, is_on_loopback
 from worker.programs import DIES_WITH_DAEMON, started
 from worker.task_errors import TaskError
@@ -30,7 +31,7 @@ def without_logins(program: str, *variables: str) -> list[str]:
 @contextmanager
 def registry_options(image: str, registry_auth: str) -> Iterator[list[str]]:
     """Yield the options for the image's registry. The credentials are in a file in memory, until the block ends."""
-    with tool_errors(), open(os.memfd_create("credentials"), "wb") as file:
+    with tool_errors(), open(create_memory_file("credentials"), "wb") as file:
         write_all(file.fileno(), auth_file(image, registry_auth))
         plain = ["--tls-verify=false"] if is_on_loopback(image) else []
         yield [f"--authfile=/proc/{os.getpid()}/fd/{file.fileno()}", *plain]

@@ -1,0 +1,19 @@
+"""Creates files that exist only in memory. Works only on Linux."""
+
+import ctypes
+import os
+
+_CLOSE_ON_EXEC = 1
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+def create_memory_file(label: str) -> int:
+    """Return the descriptor of an empty file that has no path, and that programs do not inherit. Raises OSError.
+
+    `label` appears only in /proc. Builds of Python for an old C library, such as conda's, lack `os.memfd_create`.
+    """
+    descriptor: int = _libc.memfd_create(label.encode(), _CLOSE_ON_EXEC)
+    if descriptor < 0:
+        number = ctypes.get_errno()
+        raise OSError(number, os.strerror(number))
+    return descriptor

@@ -111,8 +111,17 @@ def nextjs_image() -> str:
         with tempfile.TemporaryDirectory(dir=CACHE) as work:
             image = shutil.copytree(_NEXTJS, Path(work, "image", "nextjs"))
             _build_site((image / "site").rename(Path(work, "site")), image / "files" / "builds")
+            _add_node(image / "files")
             image.parent.rename(folder)
     return str(folder / "nextjs")
+
+
+def _add_node(files: Path) -> None:
+    """Copy this machine's Node.js into the image, because Debian's is too old for Next.js."""
+    node = subprocess.check_output(["node", "--print", "process.execPath"], text=True).strip()
+    programs = files / "usr/local/bin"
+    programs.mkdir(parents=True)
+    shutil.copy(node, programs / "node")
 
 
 def _build_site(site: Path, builds: Path) -> None:

@@ -6,7 +6,7 @@ import warnings
 from proto import attachments_pb2 as proto_dot_attachments__pb2
 from proto import model_pb2 as proto_dot_model__pb2
 
-GRPC_GENERATED_VERSION = '1.76.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class AttachmentsStub(object):
+class AttachmentsStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -52,7 +52,7 @@ class AttachmentsStub(object):
                 _registered_method=True)
 
 
-class AttachmentsServicer(object):
+class AttachmentsServicer:
     """Missing associated documentation comment in .proto file."""
 
     def FindNetwork(self, request, context):
@@ -103,7 +103,7 @@ def add_AttachmentsServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Attachments(object):
+class Attachments:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -5,7 +5,7 @@ import warnings
 
 from proto import ca_pb2 as proto_dot_ca__pb2
 
-GRPC_GENERATED_VERSION = '1.76.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -25,7 +25,7 @@ if _version_not_supported:
     )
 
 
-class BootstrapStub(object):
+class BootstrapStub:
     """For nodes without a valid certificate. Served on the managers' port plus one, with limits on rate and size.
     """
 
@@ -52,7 +52,7 @@ class BootstrapStub(object):
                 _registered_method=True)
 
 
-class BootstrapServicer(object):
+class BootstrapServicer:
     """For nodes without a valid certificate. Served on the managers' port plus one, with limits on rate and size.
     """
 
@@ -103,7 +103,7 @@ def add_BootstrapServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Bootstrap(object):
+class Bootstrap:
     """For nodes without a valid certificate. Served on the managers' port plus one, with limits on rate and size.
     """
 
@@ -189,7 +189,7 @@ class Bootstrap(object):
             _registered_method=True)
 
 
-class NodeCAStub(object):
+class NodeCAStub:
     """Served on the managers' port.
     """
 
@@ -211,7 +211,7 @@ class NodeCAStub(object):
                 _registered_method=True)
 
 
-class NodeCAServicer(object):
+class NodeCAServicer:
     """Served on the managers' port.
     """
 
@@ -250,7 +250,7 @@ def add_NodeCAServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class NodeCA(object):
+class NodeCA:
     """Served on the managers' port.
     """
 

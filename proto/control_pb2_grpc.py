@@ -7,7 +7,7 @@ from proto import control_pb2 as proto_dot_control__pb2
 from proto import dispatcher_pb2 as proto_dot_dispatcher__pb2
 from proto import model_pb2 as proto_dot_model__pb2
 
-GRPC_GENERATED_VERSION = '1.76.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -27,7 +27,7 @@ if _version_not_supported:
     )
 
 
-class ControlStub(object):
+class ControlStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -238,7 +238,7 @@ class ControlStub(object):
                 _registered_method=True)
 
 
-class ControlServicer(object):
+class ControlServicer:
     """Missing associated documentation comment in .proto file."""
 
     def UpdateCluster(self, request, context):
@@ -694,7 +694,7 @@ def add_ControlServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Control(object):
+class Control:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

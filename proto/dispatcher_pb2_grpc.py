@@ -5,7 +5,7 @@ import warnings
 
 from proto import dispatcher_pb2 as proto_dot_dispatcher__pb2
 
-GRPC_GENERATED_VERSION = '1.76.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -25,7 +25,7 @@ if _version_not_supported:
     )
 
 
-class DispatcherStub(object):
+class DispatcherStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -51,7 +51,7 @@ class DispatcherStub(object):
                 _registered_method=True)
 
 
-class DispatcherServicer(object):
+class DispatcherServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Session(self, request_iterator, context):
@@ -104,7 +104,7 @@ def add_DispatcherServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Dispatcher(object):
+class Dispatcher:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -5,7 +5,7 @@ import warnings
 
 from proto import raft_pb2 as proto_dot_raft__pb2
 
-GRPC_GENERATED_VERSION = '1.76.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -25,7 +25,7 @@ if _version_not_supported:
     )
 
 
-class RaftStub(object):
+class RaftStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -56,7 +56,7 @@ class RaftStub(object):
                 _registered_method=True)
 
 
-class RaftServicer(object):
+class RaftServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Exchange(self, request_iterator, context):
@@ -120,7 +120,7 @@ def add_RaftServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Raft(object):
+class Raft:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -5,7 +5,7 @@ import warnings
 
 from proto import streams_pb2 as proto_dot_streams__pb2
 
-GRPC_GENERATED_VERSION = '1.76.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -25,7 +25,7 @@ if _version_not_supported:
     )
 
 
-class StreamsStub(object):
+class StreamsStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -41,7 +41,7 @@ class StreamsStub(object):
                 _registered_method=True)
 
 
-class StreamsServicer(object):
+class StreamsServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Open(self, request_iterator, context):
@@ -68,7 +68,7 @@ def add_StreamsServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Streams(object):
+class Streams:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -1,5 +1,5 @@
 # The job for DNS-01 challenges: lexicon, which knows the APIs of many DNS providers.
-FROM python:3.13-slim
+FROM python:3.15-slim
 
 COPY requirements.txt /
 RUN pip install --no-cache-dir --requirement /requirements.txt

@@ -72,7 +72,7 @@ def on_macos(tmp_path_factory):
 
 
 @pytest.mark.parametrize("platform", ["aarch64-apple-darwin", "x86_64-apple-darwin"])
-@pytest.mark.parametrize("python", ["3.11", "3.14"])
+@pytest.mark.parametrize("python", ["3.11", "3.15"])
 def test_all_libraries_have_wheels(platform, python):
     assert {"aiohttp", "click", "pyyaml"} <= resolve(platform, python)
 

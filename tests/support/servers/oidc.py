@@ -109,7 +109,8 @@ class SigningIssuer:
         return self.sign(json.dumps({key: value for key, value in payload.items() if value is not None}).encode())
 
     def sign(self, payload: bytes) -> str:
-        return jwt.PyJWS().encode(payload, self.key, self.algorithm, {"kid": self.key_id})
+        key = jwt.Key.load(self.key, self.algorithm)
+        return jwt.PyJWS().encode(payload, key, self.algorithm, {"kid": self.key_id})
 
     async def respond(self, request: web.Request) -> web.StreamResponse:
         self.asked.append(request.path)

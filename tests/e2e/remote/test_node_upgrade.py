@@ -22,7 +22,7 @@ from tests.support.servers.versions import (
     unpack,
 )
 from tests.support.system.debian_machine import build_package, with_version
-from tests.support.system.new_machines import LOCK, Machines, laptop, machines
+from tests.support.system.new_machines import LOCK, Machines, laptop, machines, python_of
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(3000)]
@@ -51,7 +51,10 @@ def add_machines(machines: Machines, *names: str) -> None:
         machine = machines.new(name)
         machine.run("docker", "import", "-", "app", input=built_from_busybox())
         download = (sys.executable, "-m", "pip", "download", "-q", "-d", machine.disk / "srv/wheels")
-        subprocess.run([*download, "-c", LOCK, "jsonschema"], check=True)  # only version 0.3.0 needs it
+        for_its_python = (f"--python-version={python_of(machine.disk)}", "--only-binary=:all:")
+        subprocess.run(
+            [*download, *for_its_python, "-c", LOCK, "jsonschema"], check=True
+        )  # only version 0.3.0 needs it
 
 
 def test_released_cluster_is_upgraded_under_load_and_a_node_is_removed(machines, laptop, tmp_path):

@@ -22,6 +22,7 @@ class Node:
     role: Role = Role.WORKER
     """The role in the node's current certificate."""
     manager: ManagerStatus | None = None
+    """None in the store. The control API adds it from the state of Raft."""
     certificate_expires_at: int = 0
     """The latest expiry of all the node's certificates."""
     certificate_issuer: str = ""

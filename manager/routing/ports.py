@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from core.errors import InvalidArgument
 from core.host_addresses import with_address
 from core.model import Gateway, PortConfig, Protocol, RouterSpec, Service, ServiceSpec
-from core.ports import JOINING_OFFSET, RELAY_PORT
+from core.ports import RELAY_PORT
 from core.settings.routes import HTTP_PORT, HTTPS_PORT, is_router
 from manager.routing.settings import router_of, router_user
 from manager.rules.teams import team_of
@@ -23,13 +23,12 @@ def ports_of(spec: ServiceSpec) -> tuple[PortConfig, ...]:
 
 
 def own_ports(view: View) -> Iterator[int]:
-    """Yield the ports on which pyswarm itself listens."""
+    """Yield the ports that pyswarm itself uses in the whole cluster.
+
+    Each manager chooses its own ports, which the store lacks. Its node reports a conflict with them.
+    """
     yield RELAY_PORT
     yield from (gateway.spec.port for gateway in view.all(Gateway))
-    for node in view.nodes():
-        if node.manager is not None:
-            port = int(node.manager.addr.rpartition(":")[2])
-            yield from (port, port + JOINING_OFFSET)
 
 
 def port_conflict(view: View, settings: RouterSpec) -> str:

@@ -11,9 +11,7 @@ from core.levels import LEVEL
 from core.model import (
     LogLine,
     LogOptions,
-    ManagerStatus,
     Node,
-    NodeSpec,
     NodeState,
     NodeStatus,
     PortConfig,
@@ -203,12 +201,9 @@ async def test_API_03_allocated_port_of_another_service_is_refused(world: Contro
 
 @pytest.mark.parametrize("publish", [ingress, host])
 async def test_ports_of_pyswarm_itself_cannot_be_published(world: ControlWorld, publish: Callable[[int], PortConfig]):
-    manager = Node(id="m", spec=NodeSpec(role=Role.MANAGER), manager=ManagerStatus("10.0.0.1:4377"))
-    await world.change(lambda tx: tx.create(manager))
-    for port in (7947, 4377, 4378):
-        with pytest.raises(InvalidArgument, match=f"port '{port}' is used by pyswarm itself"):
-            await world.create("web", ports=[publish(port)])
-    await world.create("web", ports=[publish(4379)])
+    with pytest.raises(InvalidArgument, match="port '7947' is used by pyswarm itself"):
+        await world.create("web", ports=[publish(7947)])
+    await world.create("web", ports=[publish(7946)])
 
 
 async def test_port_errors_of_down_nodes_are_not_shown(world: ControlWorld):

@@ -172,7 +172,7 @@ def _not_ready(view: View, node: Node, successor: Node | None, now: int) -> Find
     if successor is not None and (labels := node.spec.labels.keys() - successor.spec.labels.keys()):
         return _with_lost_labels(node, successor, labels)  # removing the old entry would delete them
     remedy = remedy_while_down(node) if successor is None else f"its machine has joined again as {successor.id}"
-    if data or node.manager is not None:  # the findings about its data and the quorum have the first steps
+    if data or node.role is Role.MANAGER:  # the findings about its data and the quorum have the first steps
         return Finding(Code.NODE, Severity.ERROR, message, remedy)
     condition = "if it is gone for good" if successor is None else "to remove this old entry"
     return Finding(Code.NODE, Severity.ERROR, message, f"{remedy}; {condition}", command=f"pyswarm node rm {node.id}")

@@ -67,6 +67,15 @@ def test_old_entry_of_a_machine_that_has_joined_again_offers_its_labels():
         lookup(cluster.store, Node, "db")
 
 
+@pytest.mark.parametrize(("name", "command"), [("b", ""), ("c", "pyswarm node rm c")])
+def test_removal_of_a_down_node_is_advised_only_for_a_worker(name: str, command: str):
+    """`node rm` refuses a manager."""
+    cluster = with_addresses(*IPV4)
+    cluster.set_state(name, NodeState.DOWN)
+    (finding,) = (item for item in of_objects(cluster.store, cluster.now) if item.code is Code.NODE)
+    assert finding.command == command
+
+
 IPV4 = ("192.0.2.1", "192.0.2.2", "192.0.2.3")
 
 

@@ -17,7 +17,7 @@ from tests.support.waiting import wait_for
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.programs("npm"), pytest.mark.timeout(1800)]
 
 _PAGES = ("/", "/orders", "/cart")
-_UNKNOWN_ACTION = Response(404, "Server action not found.")
+_UNKNOWN_ACTION = Response(409, "Server Action unavailable.")
 _CURE = "HOSTNAME=0.0.0.0"
 _WORSE = "paths became worse"
 _MISSING_SCRIPT = r"GET /_next/static/\S+: (\d+) of \1 got a 4xx status"

@@ -164,9 +164,7 @@ _REMEDIES: dict[str, str | Remedy] = {
 
 def has_failed(task: Task) -> bool:
     """If the restart condition is `any`, or the task was interrupted, exit code 0 also counts as a failure."""
-    if is_interrupted_server(task):
-        return True
-    if task.status.state is TaskState.COMPLETE:
+    if task.status.state is TaskState.COMPLETE and not is_interrupted_server(task):
         policy = task.spec.restart or RestartPolicy()
         return task.job_iteration is None and policy.condition is RestartCondition.ANY
     return task.status.state in _FAILURES

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from core.model import ContainerStatus, NodeState, RestartCondition, RestartPolicy, TaskState
+from core.settings.ready import START_PERIOD
 from manager.diagnosis import Code, Severity, of_service, of_task, status_of
 from manager.diagnosis.releases import suspected_release
 from manager.orchestrator.start_conditions import has_completed
@@ -102,6 +103,17 @@ def test_crash_after_a_signal_to_reload_is_an_error(code, cause):
     end_db(site, code, cause=cause)
     assert of_service(site.store, site.named("db"), site.now)[0].severity is Severity.ERROR
     assert "engine" not in site.findings("db")
+
+
+@pytest.mark.parametrize("state", [state for state in TaskState if state >= TaskState.RUNNING])
+def test_interrupted_task_counts_as_failed_only_if_it_has_ended_by_itself(state):
+    """After a power cut, an agent also reports the interruption for a task that the manager has stopped since."""
+    site = deployed(server("db", "db:1", labels={START_PERIOD: "5m"}))
+    task = site.only("db")
+    status = replace(task.status, timestamp=site.now, state=state, container=ContainerStatus(was_interrupted=True))
+    site.write(lambda tx: tx.update(replace(task, status=status)))
+    codes = {finding.code for finding in of_service(site.store, site.named("db"), site.now)}
+    assert (Code.FAILURES in codes) == (state in (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED))
 
 
 def test_interrupted_task_completes_without_the_defaults_of_safe():

@@ -23,6 +23,7 @@ from tests.support.waiting import wait_for
 PROJECT = Path(__file__).parents[3]
 RELEASED = PROJECT / "tests" / "released"
 """The folder with an archive of each released version. Git is not used, because a clone may lack old commits."""
+_MISSING_CALLS = PROJECT / "tests/support/processes/missing_calls.py"
 THIS_VERSION = version("pyswarm-orchestrator")
 
 
@@ -50,6 +51,8 @@ def unpack(release: Release, folder: Path) -> Path:
         archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.2 of Debian 12 has no filters
         archive.extractall(folder)
     _write_metadata(folder)
+    if not hasattr(os, "memfd_create"):
+        (folder / "sitecustomize.py").write_text(f"import runpy\nrunpy.run_path({str(_MISSING_CALLS)!r})\n")
     return folder
 
 

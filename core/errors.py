@@ -147,7 +147,8 @@ class NoQuorum(Unavailable):
                 "Try another manager, in case only this one is cut off. Start or reconnect the missing managers. Only "
                 "if all missing managers have stopped and none can be recovered, run `pyswarm init "
                 "--force-new-cluster` on one remaining manager: a missing manager that still runs could form a second "
-                "cluster. If another manager has already done so, run `pyswarm leave --force` here, and join again"
+                "cluster. If that command has already run on another manager, run `pyswarm leave --force` here, and "
+                "join again"
             )
         super().__init__(
             f"the cluster has lost its quorum: {reachable} of {members} managers can be reached and "

@@ -166,15 +166,21 @@ def _not_ready(view: View, node: Node, successor: Node | None, now: int) -> Find
         return _with_expired_certificate(node, effect)
     if reports_engine_error(node) and (hang := hang_of(node)):  # its daemon is connected, and knows the cause
         return Finding(Code.NODE, Severity.ERROR, message, hang.message)
-    if node.status.relay_responds and is_silent(node) and not reports_engine_error(node):  # only its daemon is down
+    is_only_daemon_down = node.status.relay_responds and is_silent(node) and not reports_engine_error(node)
+    if is_only_daemon_down:
         message = f"node is down{cause}: its containers seem to run, and new tasks that need them wait for its daemon"
         return Finding(Code.NODE, Severity.ERROR, message, "see `systemctl status pyswarm` there")
-    if successor is not None and (labels := node.spec.labels.keys() - successor.spec.labels.keys()):
-        return _with_lost_labels(node, successor, labels)  # removing the old entry would delete them
-    remedy = remedy_while_down(node) if successor is None else f"its machine has joined again as {successor.id}"
+    if successor is None:
+        remedy = remedy_while_down(node)
+        condition = "if it is gone for good"
+    else:
+        lost_labels = node.spec.labels.keys() - successor.spec.labels.keys()
+        if lost_labels:  # removing the old entry would delete them
+            return _with_lost_labels(node, successor, lost_labels)
+        remedy = f"its machine has joined again as {successor.id}"
+        condition = "to remove this old entry"
     if data or node.role is Role.MANAGER:  # the findings about its data and the quorum have the first steps
         return Finding(Code.NODE, Severity.ERROR, message, remedy)
-    condition = "if it is gone for good" if successor is None else "to remove this old entry"
     return Finding(Code.NODE, Severity.ERROR, message, f"{remedy}; {condition}", command=f"pyswarm node rm {node.id}")
 
 

@@ -1,7 +1,7 @@
 """Measures what visitors get from bad releases, and how long a release takes. It prints JSON.
 
-Run it with `python -m benchmarks.releases`, as root. Two clusters of one node take turns: `released` has version 0.4.0,
-and `current` this version. Each server needs two seconds to start, and the files have no settings for updates.
+Run it with `python -m benchmarks.releases`, as root. The cluster has one node. Each server needs two seconds to start,
+and the files have no settings for updates.
 
   crash   the new version ends in the watch: the seconds from its last response to the old version's first
   errors  the new version gives 500 except on `/`: the failed requests, at four a second, until the command has ended
@@ -16,18 +16,16 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from functools import partial
 from http.client import HTTPException
 from itertools import count
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from benchmarks.report import in_turns, publish, report_progress
-from tests.support.lab.cluster import LONG_HEARTBEAT, PYSWARM, Cluster, new_hosts
+from benchmarks.report import publish, report_progress, summary
+from pyswarm.tools.dev import Host
+from tests.support.lab.cluster import LONG_HEARTBEAT, PYSWARM, new_hosts
 from tests.support.lab.shop import HOST, Requests, cgi, script, web
-from tests.support.servers.versions import RELEASE_0_4, unpack
 
-HOSTS = {"released": "m2", "current": "m1"}
 ORDERS = "/cgi-bin/index.cgi"
 
 
@@ -46,9 +44,9 @@ def server(version: str, status: int = 200, lifetime: str = "1d") -> str:
 class Site:
     """The stack `shop` in the cluster of one host."""
 
-    def __init__(self, cluster: Cluster, host: str, folder: Path) -> None:
-        self._host = cluster.host(host)
-        self._file = folder / f"{host}.json"
+    def __init__(self, host: Host, folder: Path) -> None:
+        self._host = host
+        self._file = folder / "compose.json"
         self._versions = map(str, count(1))
 
     def crash(self) -> float:
@@ -111,10 +109,10 @@ class Site:
             thread.join()
 
 
-def measured(case: str, way: str, site: Site) -> float:
+def measured(case: str, site: Site) -> float:
     run: Callable[[], float] = getattr(site, case)
     figure = run()
-    report_progress(f"{case}, {way}: {figure:.2f}")
+    report_progress(f"{case}: {figure:.2f}")
     return figure
 
 
@@ -125,15 +123,14 @@ def main() -> None:
     parser.add_argument("--only", action="append", choices=list(units))
     options = parser.parse_args()
     results = {}
-    with tempfile.TemporaryDirectory() as folder, new_hosts(managers=2, workers=0) as cluster:
-        cluster.start_daemon_from(unpack(RELEASE_0_4, Path(folder, "source")), HOSTS["released"])
-        cluster.start_daemons(HOSTS["current"])
-        for host in HOSTS.values():
-            cluster.pyswarm(host, "init", "--advertise-addr", cluster.host(host).address, *LONG_HEARTBEAT)
-        sites = {way: Site(cluster, host, Path(folder)) for way, host in HOSTS.items()}
+    with tempfile.TemporaryDirectory() as folder, new_hosts(managers=1, workers=0) as cluster:
+        host = cluster.host("m1")
+        cluster.start_daemons(host.name)
+        cluster.pyswarm(host.name, "init", "--advertise-addr", host.address, *LONG_HEARTBEAT)
+        site = Site(host, Path(folder))
         for case in options.only or units:
-            ways = {way: partial(measured, case, way, site) for way, site in sites.items()}
-            results[case] = in_turns(ways, options.rounds, units[case])
+            figures = [measured(case, site) for _ in range(options.rounds)]
+            results[case] = {units[case]: summary(figures)}
     publish("releases", results)
 
 

@@ -22,7 +22,10 @@ jobs:
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v5
-      - run: sudo CI=1 scripts/test
+      - uses: actions/setup-python@v6
+        id: python
+        with: {python-version-file: .python-version}
+      - run: sudo CI=1 PYTHON="${{ steps.python.outputs.python-path }}" scripts/test
   merge:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
@@ -31,8 +34,11 @@ jobs:
       matrix: {shard: [1, 2, 3]}
     steps:
       - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
+        id: python
+        with: {python-version-file: .python-version}
       # Without CI, because Ubuntu has no packages of Chromium and Vagrant, whose tests are skipped.
-      - run: sudo scripts/test --merge --shard ${{ matrix.shard }}/3
+      - run: sudo PYTHON="${{ steps.python.outputs.python-path }}" scripts/test --merge --shard ${{ matrix.shard }}/3
   site:
     runs-on: ubuntu-24.04
     timeout-minutes: 10

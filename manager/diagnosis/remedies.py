@@ -340,7 +340,7 @@ def _template(task: Task) -> str | Remedy:
             return _CORRECT_THE_FILE
     if task.status.code in _REMEDIES_BY_CODE:
         return _REMEDIES_BY_CODE[task.status.code]
-    has_no_output = task.status.state is TaskState.REJECTED or task.status.err.startswith("starting container failed")
+    has_no_output = task.status.state is TaskState.REJECTED or task.status.start_failed
     usual = Remedy("change the service's spec", _KEEP_AWAY) if has_no_output else _READ_LOGS
     return next((advice for part, advice in _REMEDIES.items() if part in task.status.err), usual)
 

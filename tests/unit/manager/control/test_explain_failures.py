@@ -164,6 +164,17 @@ async def test_explanation_has_the_reason_and_remedy_of_a_failure(
     assert shown == f"the task has a node; the task's state is {state.name.lower()}: {err}: {advice}"
 
 
+async def test_explanation_does_not_advise_to_read_the_output_of_a_task_that_could_not_start(
+    world: ControlWorld,
+) -> None:
+    await put(world, "vm")
+    await world.add_task("t1", await create(world), "id-vm", desired=TaskState.SHUTDOWN)
+    status = TaskStatus(world.clock.now(), TaskState.FAILED, err="no such runtime", start_failed=True)
+    await world.change(lambda tx: tx.update(replace(tx.task("t1"), status=status)))
+    (found,) = failures(await world.control.explain_service("web")).values()
+    assert "no such runtime: change the service's spec" in found
+
+
 async def test_explanation_of_a_task_mentions_that_its_node_is_down(world: ControlWorld) -> None:
     await put(world, "vm", status=NodeStatus(NodeState.DOWN))
     await world.add_task("t1", await create(world), "id-vm", state=TaskState.RUNNING)

@@ -147,7 +147,7 @@ def shapes(state: RouterState) -> set[str]:
 HARMLESS = RoutedService(
     "id",
     "web",
-    (Route("a.test", port=80, password="users", headers=("A: b",)),),
+    (Route("a.test", port=80, password="users", headers=("A: b",), page="page"),),
     (RouteServer("task", "10.0.0.1"),),
     0,
     {"users": f"ana:{BCRYPT}"},

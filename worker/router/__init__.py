@@ -2,8 +2,8 @@
 
 HAProxy needs 2 ms to load a certificate, so a reload with 1,000 hosts takes over two seconds. Routes, servers and
 certificates therefore change through its runtime socket: one map holds all routes, and spare backends wait for new
-ones. Only new settings, passwords, pages or names of headers, a restart of the daemon, and too few spare backends or
-too many removed servers cause a reload.
+ones. Only new settings, passwords or names of headers, a change of a route's page, a restart of the daemon, and too few
+spare backends or too many removed servers cause a reload.
 
 After a reload, the old worker keeps its streams, and passes further requests to the new worker. The agent's open
 connection keeps the old worker alive until its last counts are read. A request that must not be repeated passes HAProxy

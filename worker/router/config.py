@@ -112,10 +112,9 @@ _REPEATABLE = """\
 # From 3.0 on, connections with an explicit TOS have a pool of their own. It stays empty, because each of them is closed
 # after its response. The TOS 0 is the default, so no packet changes.
 _NEW_CONNECTION = f"""\
-  acl needs_page var(req.page) -m found
 .if version_atleast(3.0)
 {_REPEATABLE}\
-  http-request allow if is_safe may_repeat_safe !needs_page || may_repeat !needs_page || cannot_close !needs_page
+  http-request allow if is_safe may_repeat_safe || may_repeat || cannot_close
   http-request set-bc-tos 0
   http-request add-header Connection close
 .endif
@@ -197,7 +196,6 @@ _FIRST_RULES = f"""\
   acl strips var(req.route),field(10,|) -m len gt 0
   acl fallback_strips var(req.route),field(11,|) -m len gt 0
   acl compresses var(txn.route),field(12,|) -m len gt 0
-  acl has_page var(req.route),field(14,|) -m len gt 0
   acl has_options var(txn.route) -m found
   acl is_secure var(txn.scheme) -m str https
   acl is_second_pass so_id 101:104
@@ -348,8 +346,6 @@ if has_fallback METH_GET is_asset !is_second_pass !{{ stopping }}
   http-request set-var(req.prefix) var(req.route),field(10,|) if strips !is_fallback_pass || strips !has_fallback
   http-request set-var(req.prefix) var(req.route),field(11,|) if is_fallback_pass fallback_strips
   http-request set-header X-Forwarded-Prefix %[var(req.prefix)] if {{ var(req.prefix) -m found }}
-  http-request set-var(req.page) var(req.route),field(14,|),concat(.html) \
-if has_page {{ var(txn.backend),field(1,/),nbsrv eq 0 }}
   use_backend %[var(txn.backend),field(1,/)] if is_safe may_repeat_safe
 .if version_atleast(3.0)
   use_backend second-pass if cannot_close !is_second_pass !may_repeat !{{ stopping }}
@@ -399,6 +395,9 @@ def files_of(layout: Layout) -> dict[str, str]:
         [f"backend route{number}", "  use-server %[var(txn.server)] if { var(txn.server) -m found }"]
         for number in range(capacity_for(layout))
     ]
+    for number, page in layout.backend_pages.items():
+        if page:
+            backends[number].append(f"  http-error {_page_response(page)}")
     for (number, name), server in layout.servers.items():
         backends[number].append(f"  server {name} {server_options(server)}")
     errors = (
@@ -406,7 +405,6 @@ def files_of(layout: Layout) -> dict[str, str]:
     )
     defaults = _DEFAULTS + _lines(errors)
     balancers = _lines(f"  acl is_balancer src {item}" for item in networks_of(layout.settings.proxy_protocol_from))
-    page_rules = _lines(map(_page_rule, layout.pages))
     parts = (
         _PROCESS,
         _ROOM_FOR_HEADERS if layout.header_names else "",
@@ -432,7 +430,7 @@ def files_of(layout: Layout) -> dict[str, str]:
         _ROUTING,
         _lines(_redirect_rules(layout.settings)),
         _MAINTENANCE,
-        page_rules,
+        _lines(map(_maintenance_rule, layout.pages)),
         _DEFAULT_MAINTENANCE,
         _KNOWN_LOGIN,  # after the redirects, so that no browser sends a password without TLS
         rate_limits.BEFORE_HASH,
@@ -448,7 +446,6 @@ def files_of(layout: Layout) -> dict[str, str]:
         sampling.RULES,
         _STRIP,
         _NEW_CONNECTION,
-        f"  http-request allow unless needs_page\n{page_rules}" if page_rules else "",
         *map(_lines, backends),
     )
     pages = {f"{CONFIG_FOLDER}/{name}.html": text for name, text in layout.pages.items()}
@@ -492,10 +489,12 @@ def _relayed(balancers: str) -> str:
     return f"listen relayed\n{balancers}{_RELAYED}{_lines(servers)}"
 
 
-def _page_rule(name: str) -> str:
-    """Return the rule that sends a page. In a route's backend, `counters.py` counts the denial as an error."""
-    body = f"content-type 'text/html; charset=utf-8' file {CONFIG_FOLDER}/{name}.html"
-    return f"  http-request deny {_PAGE_RESPONSE} {body} if {{ var(req.page) -m str {name}.html }}"
+def _page_response(name: str) -> str:
+    return f"{_PAGE_RESPONSE} content-type 'text/html; charset=utf-8' file {CONFIG_FOLDER}/{name}.html"
+
+
+def _maintenance_rule(name: str) -> str:
+    return f"  http-request return {_page_response(name)} if {{ var(req.page) -m str {name}.html }}"
 
 
 def _response_header_rules(name: str) -> str:

@@ -64,7 +64,7 @@ def rows_of(tables: str) -> dict[tuple[int, str], Row]:
         row = dict(zip(columns, line.split(","), strict=False))
         key = (int(row["pxname"].removeprefix(_PREFIX)), row["svname"])
         if row["svname"] == BACKEND:
-            without_server = max(0, int(row["econ"]) - unanswered) + int(row["dreq"])  # these got the route's page
+            without_server = max(0, int(row["econ"]) - unanswered)
             rows[key], unanswered = Row(Counts(without_server, 0, without_server)), 0
         else:
             rows[key] = _server_row(row)

@@ -80,7 +80,9 @@ class Layout:
     header_names: frozenset[str]
     """Those that any route sets, in lower case."""
     pages: Mapping[str, str] = field(repr=False)
-    """The HTML by `_Target.page`, which is its digest."""
+    """The HTML by its digest."""
+    backend_pages: Mapping[int, str]
+    """The digest of each current route's page by its backend; empty if it has none."""
 
 
 class _Target(NamedTuple):
@@ -106,6 +108,7 @@ class _Target(NamedTuple):
     headers: str = ""
     """A `Headers.prefix`."""
     page: str = ""
+    """The page for `maintenance`. Without a task, the backend sends it."""
     hold: str = ""
     """`MILLISECONDS/STOPPED_TASK` while requests wait; see `holding.py`."""
     rate: str = ""
@@ -200,7 +203,9 @@ def layout_of(
             for (owner, key), route in paths.values()
         ]
         entries.update(_host_entries(host, routes, state.settings))
-    for (service_id, _), route in (item for paths in by_host.values() for item in paths.values()):
+    backend_pages = {}
+    for (service_id, key), route in (item for paths in by_host.values() for item in paths.values()):
+        backend_pages[numbers[service_id, key]] = digests.get(route.page, "")
         if route.allow and not _allow_list(route.allow).is_complete:
             errors.append(_error(service_id, route, "its allow-list has an invalid network"))
         for name in route.redirects:
@@ -210,7 +215,18 @@ def layout_of(
             else:
                 entries.update(redirect)
     header_names = frozenset(name for route in served.values() for name in headers_of(route.headers).names)
-    return Layout(state.settings, numbers, servers, entries, tuple(errors), user_lists, compared, header_names, pages)
+    return Layout(
+        state.settings,
+        numbers,
+        servers,
+        entries,
+        tuple(errors),
+        user_lists,
+        compared,
+        header_names,
+        pages,
+        backend_pages,
+    )
 
 
 def _peer_servers(peers: Sequence[str]) -> dict[str, Server]:
@@ -391,7 +407,7 @@ def _host_entries(host: str, routes: Sequence[_Served], settings: RouterSettings
             fallback_stripped=route.path if fallback_strips else "",
             compresses="1" if route.compress else "",
             headers=headers.prefix,
-            page=page,
+            page=page if maintenance else "",
             hold=hold,
             rate=guards.rate,
         )

@@ -52,7 +52,7 @@ class Process:
         self._user_lists: Mapping[str, Mapping[str, str]] = {}
         """Those of the worker's configuration. No command changes them."""
         self._header_names: frozenset[str] = frozenset()
-        self._pages: frozenset[str] = frozenset()
+        self._pages: Mapping[int, str] = {}
         self._capacity = 0
         self._known: dict[tuple[int, str], Server] = {}
         """For all servers that the worker has, including the removed ones."""
@@ -119,12 +119,14 @@ class Process:
         self._capacity, self.needs_reload = config.capacity_for(layout), False
         self._user_lists = layout.user_lists
         self._header_names = layout.header_names
-        self._pages = frozenset(layout.pages)
+        self._pages = layout.backend_pages
         self._record(layout)
 
     def has_rules_for(self, layout: Layout) -> bool:
         """Return whether the worker has the users, pages and header names of all routes. Further ones do not matter."""
-        if not (self._header_names.issuperset(layout.header_names) and self._pages.issuperset(layout.pages)):
+        if not self._header_names.issuperset(layout.header_names):
+            return False
+        if any(self._pages.get(number, "") != page for number, page in layout.backend_pages.items()):
             return False
         return all(self._user_lists.get(name, {}) == users for name, users in layout.user_lists.items())
 

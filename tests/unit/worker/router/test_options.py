@@ -10,6 +10,7 @@ from core.model.requests import RequestOutcome
 from core.model.router_messages import Fallback
 from core.model.routes import Maintenance, Route
 from core.settings.route_responses import MAX_HEADER_BYTES, MAX_PAGE
+from tests.support.ports import free_port
 from tests.support.servers.haproxy import Backend, certificate, haproxy, node, service
 
 __all__ = ["haproxy", "node"]
@@ -153,6 +154,32 @@ async def test_page_is_shown_in_maintenance_and_without_a_task(node, haproxy, pa
         assert default in other.body
     assert await node.totals("web") == {"requests": 4, "server_errors": 4}
     assert {request.outcome for request in await node.sample()} == {RequestOutcome.SERVER_ERROR}
+
+
+async def test_page_is_shown_before_the_router_has_learned_of_a_crash(node, haproxy):
+    async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        if await reader.read(1000):
+            writer.write(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n")
+        writer.close()
+
+    backend = Backend("web", free_port())
+    routes = [replace(SITE, page="sorry", compress=True)]
+    async with await asyncio.start_server(respond, "127.0.0.1", backend.port):
+        await node.apply(replace(service("web", routes, backend), pages={"sorry": "Sorry"}))
+        assert (await haproxy.curl("http://a.test/")).status == 204
+    requests = [haproxy.curl("http://a.test/", flag) for flag in ("--get", "-dx", "--compressed")]
+    assert [(response.status, response.body) for response in await asyncio.gather(*requests)] == [(503, "Sorry")] * 3
+
+
+async def test_route_can_get_and_lose_the_page_of_another_route(node, haproxy):
+    async def body(page: str) -> str:
+        routes = [replace(SITE, page="sorry"), replace(OTHER, page=page)]
+        await node.apply(replace(service("web", routes), pages={"sorry": "Sorry"}))
+        return (await haproxy.curl("http://b.test/")).body
+
+    assert "no task" in await body("")
+    assert await body("sorry") == "Sorry"
+    assert "no task" in await body("")
 
 
 async def test_new_page_replaces_the_old_one_but_no_response_of_a_task(node, haproxy):

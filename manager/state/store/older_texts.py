@@ -41,6 +41,7 @@ _BY_PART_OF_ERROR = {
     "(OOM)": StatusCode.OUT_OF_MEMORY,
 }
 _EXITED = re.compile(r"task: non-zero exit \(-?\d+\)")
+_START_FAILED = "starting container failed: "
 _WAITS_FOR_DATA = "waits for its data: "
 _BLOCKED = re.compile(r"waits for service .+? to (start|be healthy|complete): ")
 _TAKEOVERS = {TAKEN_OVER: Takeover.DONE, STILL_BOUND: Takeover.STILL_BOUND}
@@ -72,6 +73,8 @@ def _task_with_codes(task: Task) -> Task:
 
 
 def status_with_code(status: TaskStatus) -> TaskStatus:
+    if not status.start_failed and status.err.startswith(_START_FAILED):
+        status = replace(status, start_failed=True)
     code = "" if status.code else _code_of(status)
     return replace(status, code=code) if code else status
 

@@ -119,6 +119,14 @@ def test_other_state_stays_as_it_is(item: StoreObject) -> None:
     assert with_codes(item) == item
 
 
+def test_failed_start_is_recognized_in_the_report_of_a_node_that_lacks_its_field() -> None:
+    cluster = SmallCluster(nodes=1)
+    (own,) = cluster.live(cluster.create(spec(1)).id)
+    status = TaskStatus(1, S.FAILED, err="starting container failed: no such runtime")
+    report = dispatcher_pb2.StatusReport(updates=[{"task_id": own.id, "status": encode(status)}])
+    assert read_report(report, own.node_id, cluster.store)[own.id].start_failed
+
+
 def test_repeated_reports_of_an_older_node_change_nothing() -> None:
     cluster = SmallCluster(nodes=1)
     (own,) = cluster.live(cluster.create(spec(1)).id)

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from core.model import Availability, Node, Role, Service, ServiceMode, Silence, Task
+from core.settings.routes import is_router
 from core.settings.stops import StopReason, stop_text
 from manager.diagnosis.placement import is_on_down_node, is_waiting
 from manager.finding import Code, Finding, Remedy, Severity, whole_seconds
@@ -98,6 +99,8 @@ def _advice_on_wait(view: View, task: Task, node: Node, now: int) -> Remedy:
 
 
 def _what_follows(view: View, task: Task) -> str:
+    if is_router(task):
+        return ", because a new router could not reach the tasks that may still run there"
     if runs_to_its_end(view, task):
         return "; after that, its result counts as unknown"
     if has_unnamed_data(view, task):

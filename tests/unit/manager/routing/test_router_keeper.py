@@ -19,6 +19,7 @@ from core.model import (
     UpdateState,
 )
 from core.settings.routes import ROUTER_NAME, is_router
+from manager.diagnosis import of_service
 from manager.diagnosis.route_check import of_router
 from manager.images.usage import unused_images
 from manager.orchestrator.update_status import is_under_way
@@ -248,6 +249,8 @@ def test_router_of_a_silent_node_gets_no_replacement_that_the_node_would_not_kno
     cluster.miss_heartbeats(before[0].node_id)
     cluster.wait(299)
     assert [task.id for task in cluster.live(cluster.router.id)] == [task.id for task in before]
+    remedies = [finding.remedy for finding in of_service(cluster.store, cluster.router, cluster.now)]
+    assert any("because a new router could not reach the tasks" in remedy for remedy in remedies), remedies
     cluster.wait(2)
     assert len(set(cluster.router_nodes()) - {before[0].node_id}) == len(before)
 

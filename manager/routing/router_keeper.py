@@ -132,7 +132,10 @@ def failed_upgrade(view: View) -> str:
 
 def awaits_image(view: View) -> bool:
     """Return whether the router's service is about to get another default image."""
-    return router_service(view) is not None and not _image(view) and not router_of(view).image_error
+    service = router_service(view)
+    if service is None or router_of(view).image_error:
+        return False
+    return service.spec.task.container.image != _image(view)
 
 
 def name_conflict(view: View) -> str:

@@ -23,12 +23,13 @@ from manager.diagnosis import of_service
 from manager.diagnosis.route_check import of_router
 from manager.images.usage import unused_images
 from manager.orchestrator.update_status import is_under_way
-from manager.routing.image import Build, is_upgrade
-from manager.routing.router_keeper import problem_of
+from manager.routing.image import Build, default_image, is_upgrade
+from manager.routing.router_keeper import awaits_image, problem_of
 from manager.routing.settings import change_router, router_of, router_service
 from manager.rules.nodes import is_usable
 from tests.support.memory.router_cluster import RouterCluster, publishing, routed
 from tests.support.memory.small_cluster import spec
+from tests.support.memory.stored_images import report_copies
 
 
 def test_router_exists_from_the_first_route_to_the_last() -> None:
@@ -146,6 +147,17 @@ def test_service_gets_a_default_image_only_when_a_node_has_it() -> None:
         cluster.complete_image()
         assert cluster.router.spec.task.container.image == router_of(cluster.store).default_image
     assert problem_of(cluster.store) == ""
+
+
+def test_new_image_is_awaited_until_the_service_has_it() -> None:
+    cluster = RouterCluster(1).with_route()
+    assert not awaits_image(cluster.store)
+    cluster.make_image("3.2.1", is_complete=False)
+    assert awaits_image(cluster.store)
+    cluster.write(lambda tx: report_copies(tx, default_image(tx).id))
+    assert awaits_image(cluster.store), "the controllers have not run yet"
+    cluster.settle()
+    assert not awaits_image(cluster.store)
 
 
 def fail_new_task(cluster: RouterCluster) -> None:

@@ -19,6 +19,8 @@ from proto.streams_pb2 import StreamFrame, StreamRequest
 from proto.streams_pb2_grpc import StreamsServicer
 
 OPEN_SECONDS = 10.0
+_INVITATIONS = 3
+"""An invitation is lost if the node replaces its session at that moment. Only one call can use its ticket."""
 _TICKET_BYTES = 32
 _TICKET_SECONDS = 10.0
 """A node must send the ticket from its invitation within this time after the start of its call."""
@@ -100,19 +102,23 @@ class Streams(StreamsServicer):
         stream_id, invited = new_id(), _Invited(node_id)
         self._invited[stream_id] = invited
         try:
-            await self._invite(node_id, stream_id, invited.ticket, self._addr)
-            await asyncio.wait([invited.stream], timeout=self._open_seconds)
-            if not invited.stream.done():
-                raise Unavailable(
-                    f"the node has not connected to this manager within {self._open_seconds:g} s: "
-                    f"can it reach {self._addr}?"
-                )
-            stream = invited.stream.result()
+            stream = await self._connected(stream_id, invited)
             await stream.send(StreamFrame(request=request))
             yield stream
         finally:
             self._invited.pop(stream_id, None)
             invited.closed.set()
+
+    async def _connected(self, stream_id: str, invited: _Invited) -> Stream:
+        """Invite the node until it has opened the stream. Raises Unavailable after `open_seconds`."""
+        for _ in range(_INVITATIONS):
+            await self._invite(invited.node_id, stream_id, invited.ticket, self._addr)
+            await asyncio.wait([invited.stream], timeout=self._open_seconds / _INVITATIONS)
+            if invited.stream.done():
+                return invited.stream.result()
+        raise Unavailable(
+            f"the node has not connected to this manager within {self._open_seconds:g} s: can it reach {self._addr}?"
+        )
 
     async def Open(  # type: ignore[override]  # it writes to the context instead of yielding
         self, request_iterator: AsyncIterator[StreamFrame], context: Context

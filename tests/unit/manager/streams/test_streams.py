@@ -187,6 +187,35 @@ async def test_invitation_is_valid_only_once():
             assert await _refused(made, "w", StreamTicket(id=invitations[0].id, ticket=invitations[0].ticket))
 
 
+async def test_invitation_that_is_lost_with_its_session_is_repeated():
+    async def lose(invitation: StreamInvitation) -> None:
+        made.invite = made.accept
+
+    async with world(echo) as made:
+        made.invite = lose
+        assert (await _first_frame(made)).data == b"t"
+
+
+async def test_node_that_gets_an_invitation_twice_serves_the_request_once():
+    served = []
+
+    async def serve(request: EngineCall, stream: Stream) -> None:
+        served.append(request)
+        await echo(request, stream)
+
+    async def accept_twice(invitation: StreamInvitation) -> None:
+        made.node.accept(invitation)
+        made.node.accept(invitation)
+
+    async with world(serve) as made:
+        made.invite = accept_twice
+        async with made.streams.open("w", REQUEST) as stream:
+            await eventually("the second call is refused", lambda: len(made.node._open) == 1)
+            await stream.end()
+            assert [frame.data async for frame in stream] == [b"t"]
+    assert len(served) == 1
+
+
 async def _first_frame(made: World) -> StreamFrame:
     async with made.streams.open("w", REQUEST) as stream:
         return await stream.receive()

@@ -3,12 +3,13 @@ to gRPC statuses."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from secrets import compare_digest, token_bytes
 from typing import Any
 
-from core.errors import DeadlineExceeded, PermissionDenied, Unavailable
+from core.errors import DeadlineExceeded, PermissionDenied, PyswarmError, Unavailable
 from core.ids import new_id
 from core.model import Node
 from core.transport.streams import Call, Stream
@@ -76,6 +77,14 @@ class _AbortableCall:
             raise Unavailable(self._reason) from None
 
 
+async def _repeat(invite: Callable[[], Awaitable[None]], interval: float) -> None:
+    """Send the further invitations. They may fail, because the node needs no leader to follow the first one."""
+    for _ in range(_INVITATIONS - 1):
+        await asyncio.sleep(interval)
+        with suppress(PyswarmError):
+            await invite()
+
+
 class Streams(StreamsServicer):
     """`addr` is this manager's host:port, to which invited nodes open their streams within `open_seconds`.
 
@@ -102,23 +111,28 @@ class Streams(StreamsServicer):
         stream_id, invited = new_id(), _Invited(node_id)
         self._invited[stream_id] = invited
         try:
-            stream = await self._connected(stream_id, invited)
+            stream = await self._wait_for_node(stream_id, invited)
             await stream.send(StreamFrame(request=request))
             yield stream
         finally:
             self._invited.pop(stream_id, None)
             invited.closed.set()
 
-    async def _connected(self, stream_id: str, invited: _Invited) -> Stream:
-        """Invite the node until it has opened the stream. Raises Unavailable after `open_seconds`."""
-        for _ in range(_INVITATIONS):
-            await self._invite(invited.node_id, stream_id, invited.ticket, self._addr)
-            await asyncio.wait([invited.stream], timeout=self._open_seconds / _INVITATIONS)
-            if invited.stream.done():
-                return invited.stream.result()
-        raise Unavailable(
-            f"the node has not connected to this manager within {self._open_seconds:g} s: can it reach {self._addr}?"
-        )
+    async def _wait_for_node(self, stream_id: str, invited: _Invited) -> Stream:
+        """Invite the node, and return the stream that it opens. Raises Unavailable after `open_seconds`."""
+        invite = partial(self._invite, invited.node_id, stream_id, invited.ticket, self._addr)
+        await invite()
+        repeating = asyncio.create_task(_repeat(invite, self._open_seconds / _INVITATIONS))
+        try:
+            await asyncio.wait([invited.stream], timeout=self._open_seconds)
+        finally:
+            repeating.cancel()
+        if not invited.stream.done():
+            raise Unavailable(
+                f"the node has not connected to this manager within {self._open_seconds:g} s: "
+                f"can it reach {self._addr}?"
+            )
+        return invited.stream.result()
 
     async def Open(  # type: ignore[override]  # it writes to the context instead of yielding
         self, request_iterator: AsyncIterator[StreamFrame], context: Context

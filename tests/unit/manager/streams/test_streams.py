@@ -196,6 +196,22 @@ async def test_invitation_that_is_lost_with_its_session_is_repeated():
         assert (await _first_frame(made)).data == b"t"
 
 
+@pytest.mark.parametrize("hangs", [False, True])
+async def test_slow_node_can_open_its_stream_although_the_leader_is_lost_meanwhile(hangs: bool):
+    async def without_leader(invitation: StreamInvitation) -> None:
+        made.node.accept(invitation)  # stands for the first invitation, which the node follows only now
+        if hangs:
+            await asyncio.Event().wait()
+        raise Unavailable("the cluster has no leader")
+
+    async def delay(invitation: StreamInvitation) -> None:
+        made.invite = without_leader
+
+    async with world(echo) as made, asyncio.timeout(20):
+        made.invite = delay
+        assert (await _first_frame(made)).data == b"t"
+
+
 async def test_node_that_gets_an_invitation_twice_serves_the_request_once():
     served = []
 

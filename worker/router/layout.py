@@ -391,29 +391,13 @@ def _host_entries(host: str, routes: Sequence[_Served], settings: RouterSettings
     has_paths = any(item.route.path != "/" for item in routes)
     is_guarded = has_paths and any(_has_guards(item.route) for item in routes)
     for path, served, guards in _paths(routes):
-        route, backend, fallback, maintenance, fallback_strips, page, hold, _ = served
-        headers = headers_of(route.headers)
+        route, maintenance = served.route, served.maintenance
         prefix = path.removesuffix("/") + "/"
-        target = _Target(
-            backend=backend,
-            needs_tls=_needs_tls(route, settings),
-            allow_list=_allow_list(guards.allow).name if guards.allow else "",
-            cookie_path=route.path if route.sticky else "",
-            normal_path=prefix.lower() if has_paths else "",
-            user_list=_user_list(guards.password) if guards.password else "",
-            fallback=fallback,
-            maintenance=_allow_list(maintenance.allow).name if maintenance else "",
-            stripped=route.path if route.strip else "",
-            fallback_stripped=route.path if fallback_strips else "",
-            compresses="1" if route.compress else "",
-            headers=headers.prefix,
-            page=page if maintenance else "",
-            hold=hold,
-            rate=guards.rate,
-        )
+        normal_path = prefix.lower() if has_paths else ""
+        target = _target_of(served, guards, normal_path, settings)
         entries[f"{host}:{prefix}"] = "|".join(target)
-        entries.update(headers.entries)
-        if target == _Target(backend, target.needs_tls):
+        entries.update(headers_of(route.headers).entries)
+        if target == _Target(target.backend, target.needs_tls):
             entries[f"{host}:https:"] = target.backend
             if not target.needs_tls:
                 entries[f"{host}:http:"] = target.backend
@@ -424,6 +408,27 @@ def _host_entries(host: str, routes: Sequence[_Served], settings: RouterSettings
         if maintenance:
             entries.update(_allow_list(maintenance.allow).entries)
     return entries
+
+
+def _target_of(served: _Served, guards: _Guards, normal_path: str, settings: RouterSettings) -> _Target:
+    route, maintenance = served.route, served.maintenance
+    return _Target(
+        backend=served.backend,
+        needs_tls=_needs_tls(route, settings),
+        allow_list=_allow_list(guards.allow).name if guards.allow else "",
+        cookie_path=route.path if route.sticky else "",
+        normal_path=normal_path,
+        user_list=_user_list(guards.password) if guards.password else "",
+        fallback=served.fallback,
+        maintenance=_allow_list(maintenance.allow).name if maintenance else "",
+        stripped=route.path if route.strip else "",
+        fallback_stripped=route.path if served.fallback_strips else "",
+        compresses="1" if route.compress else "",
+        headers=headers_of(route.headers).prefix,
+        page=served.page if maintenance else "",
+        hold=served.hold,
+        rate=guards.rate,
+    )
 
 
 def _paths(routes: Sequence[_Served]) -> Iterator[tuple[str, _Served, _Guards]]:

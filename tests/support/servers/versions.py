@@ -56,6 +56,11 @@ def unpack(release: Release, folder: Path) -> Path:
     return folder
 
 
+def unpack_last_release(folder: Path) -> Path:
+    """Unpack the source of the last release, and return the folder to set as PYTHONPATH."""
+    return unpack(Release("05bf913c5", level=9), folder)
+
+
 def version_in(source: Path) -> str:
     """Return the version number that the code in the folder `source` reports, such as `0.3.0.dev0`."""
     settings = tomllib.loads((source / "pyproject.toml").read_text())

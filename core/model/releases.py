@@ -113,7 +113,7 @@ class ReleasedService:
     conflict: str = ""
     """Why a release with a watch removes the service before it changes the others."""
     plan: UpdatePlan | None = None
-    """None for a removal, under the policy `swarm`, and in records from before feature level 8."""
+    """None for a removal, under the policy `swarm`, and in records of version 0.5.0 and earlier."""
     volumes: tuple[str, ...] = ()
     """The volumes and paths with data on which a new image had started when the revert began. Empty under `swarm`."""
     was_stopped: bool = False
@@ -181,7 +181,7 @@ class ReleaseWatch:
     is_prolonged: bool = False
     """Whether the watch has had to wait for more requests."""
     evidence: Evidence | None = None
-    """Set at the end of the watch of a stack with routes, from feature level 8."""
+    """Set at the end of the watch of a stack with routes."""
     passed_at: int = 0
     repeated_at: int = 0
     """When a leader of version 0.5.0 began a second watch, for connection pools."""
@@ -240,7 +240,7 @@ class WantedService:
     spec: ServiceSpec = field(default_factory=ServiceSpec)
     after: tuple[str, ...] = ()
     stated: StatedUpdate | None = None
-    """Set if the leader is to choose the order. Clients before version 0.7.0 write it into the spec themselves."""
+    """Set if the leader is to choose the order."""
 
 
 @dataclass(frozen=True, slots=True)

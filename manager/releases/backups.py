@@ -10,7 +10,6 @@ from dataclasses import replace
 from core.clock import SECOND
 from core.errors import FailedPrecondition, PyswarmError
 from core.ids import IdSource
-from core.levels import LEVEL_0_5
 from core.model import (
     BackupSnapshot,
     NodeState,
@@ -34,7 +33,6 @@ from manager.rules.releases import count_of, unpacked
 from manager.rules.tasks import is_live
 from manager.rules.transfers import last_transfer
 from manager.state.store import Transaction, View
-from manager.state.store.level import level_of
 from manager.storage.volumes import commands, partners, runs, transfers
 from manager.teams import policy
 
@@ -60,7 +58,7 @@ def planned_backups(
     view: View, changed: Sequence[ReleasedService], specs: Iterable[ServiceSpec]
 ) -> tuple[ReleaseBackup, ...]:
     """Return the backups of a release that changes these services. `specs` has all services of the stack."""
-    if level_of(view) < LEVEL_0_5 or not any(map(_is_migration, changed)):
+    if not any(map(_is_migration, changed)):
         return ()
     labels = _labels_by_volume(specs)
     return tuple(ReleaseBackup(name) for name in sorted(labels) if _needs_backup(view, name, labels[name]))

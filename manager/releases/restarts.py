@@ -8,7 +8,6 @@ from dataclasses import replace
 
 from core.errors import FailedPrecondition, InvalidArgument, NotFound
 from core.ids import IdSource
-from core.levels import LEVEL_0_5
 from core.model import Release, ReleaseRequest, Service, ServiceMode, ServiceSpec, Task, TaskState
 from core.settings.releases import State
 from core.settings.service import settings_of
@@ -20,7 +19,6 @@ from manager.rules.sidecars import is_sidecar, main_of
 from manager.rules.stopped import start_command
 from manager.rules.tasks import in_order, is_dirty, is_live, is_wanted, may_have, successor
 from manager.state.store import Transaction, View
-from manager.state.store.level import TooNew, level_of
 
 
 def restarted_specs(
@@ -93,8 +91,6 @@ def _can_start_again(view: View, service: Service, task: Task) -> bool:
 
 def _check_request(view: View, request: ReleaseRequest) -> None:
     stack = request.stack
-    if level_of(view) < LEVEL_0_5:
-        raise TooNew("a restart", LEVEL_0_5)
     if request != ReleaseRequest(stack, request.options, restarted=request.restarted):
         raise InvalidArgument("a restart keeps the stack as it is: send only the names of services, and the options")
     check_idle(view, stack)

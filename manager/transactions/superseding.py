@@ -2,7 +2,6 @@
 
 from dataclasses import replace
 
-from core.levels import LEVEL_0_5, LEVEL_0_7
 from core.model import Expiry, Release, ReleaseCause, ReleaseRequest, RemovedService, Service, ServiceSpec, UpdateState
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, Cause, Revert, State
@@ -18,8 +17,7 @@ from manager.rules.releases import (
     services_of,
 )
 from manager.rules.variables import deployed_releases
-from manager.state.store import Transaction, View
-from manager.state.store.level import level_of
+from manager.state.store import Transaction
 
 _MAX_REMOVED = 100
 """The number of removed services that a release records."""
@@ -79,7 +77,7 @@ def _note_variables(tx: Transaction, request: ReleaseRequest) -> None:
 def note_removal(tx: Transaction, service: Service) -> None:
     """Store a removed service's id and addresses in the newest release of its stack, if there is one."""
     release = newest_release(tx, service.spec.labels.get(STACK, ""))
-    if release is None or level_of(tx) < LEVEL_0_5:
+    if release is None:
         return
     record = RemovedService(service.spec.name, service.id, service.endpoint.virtual_ips)
     others = [item for item in release.removed if item.name != record.name]
@@ -111,7 +109,7 @@ def note_change(tx: Transaction, before: Service | None, after: Service | None, 
             tx.change(after, update_status=before.update_status, previous_spec=_scaled(before, after))
         return
     cause = ReleaseCause(Cause.CHANGED, f"{by or 'a user'} has {'changed' if after else 'removed'} the service", name)
-    if release is not None and release.watch is not None and after is not None and _stays_judged(tx, release, after):
+    if release is not None and release.watch is not None and after is not None and _stays_judged(release, after):
         others = (change for change in release.watch.changes if change.service != name)
         tx.change(release, watch=replace(release.watch, changes=(cause, *others)))
         return
@@ -125,14 +123,14 @@ def note_change(tx: Transaction, before: Service | None, after: Service | None, 
         supersede(tx, release, cause)
 
 
-def _stays_judged(view: View, release: Release, service: Service) -> bool:
+def _stays_judged(release: Release, service: Service) -> bool:
     """Return whether the service has been updated on top of a version that the release may still revert."""
     if is_past_watch(release) or release.options.revert == Revert.NEVER or is_first(release):
         return False
     if release.state != State.RUNNING or service.release is None or service.release.is_one_shot:
         return False
     is_rollback = state_of(service) is UpdateState.ROLLBACK_STARTED
-    return has_mark(release, service) and not is_rollback and level_of(view) >= LEVEL_0_7
+    return has_mark(release, service) and not is_rollback
 
 
 def _scaled(before: Service, after: Service) -> ServiceSpec | None:

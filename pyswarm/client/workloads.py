@@ -1,6 +1,6 @@
 """Reads from the API's specs which services are cron jobs, autoscaled or sidecars. This module does no I/O."""
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 
 from core.settings.autoscale import kept_replicas, valid_autoscale
 from core.settings.cron import CRON
@@ -17,12 +17,6 @@ def awaited_to_complete(specs: Iterable[api.ServiceSpec]) -> set[str]:
     """Return the names of the services whose successful end one of `specs` awaits, such as migrations."""
     awaited = (item for spec in specs for item in spec.get("DependsOn") or ())
     return {item["Service"] for item in awaited if item["Condition"] == "service_completed_successfully"}
-
-
-def migrations_in(specs: Collection[api.ServiceSpec]) -> set[str]:
-    """Return the names of the jobs without a schedule, and of the services whose end another one awaits."""
-    jobs = {spec["Name"] for spec in specs if is_job(spec) and not is_cron_job(spec) and not main_of(spec)}
-    return jobs | awaited_to_complete(specs)
 
 
 def main_of(spec: api.ServiceSpec) -> str:

@@ -10,8 +10,7 @@ from typing import TypeVar
 from core.errors import InvalidArgument, PyswarmError, Unauthenticated
 from core.logs import logger
 from pyswarm.client.connection import ApiPath, path_to
-from pyswarm.client.errors import NOT_FOUND, ApiError, reason_in
-from pyswarm.client.progress.older_daemons import counts_from
+from pyswarm.client.errors import ApiError, reason_in
 from pyswarm.client.reads import Query
 from pyswarm.client.texts.volumes import is_active
 from pyswarm.common import api
@@ -240,18 +239,7 @@ class Follower:
             await self.wait(version, _LIST_SECONDS)
 
     async def _read_statuses(self) -> None:
-        try:
-            await self._read_list(_STATUSES, self.cluster.statuses, lambda item: item["ServiceID"])
-            self.cluster.has_findings = True
-        except ApiError as error:
-            if error.status != NOT_FOUND:
-                raise
-            self.cluster.has_findings = False
-            services = await self._daemon.get(_SERVICES, {"status": True})
-            statuses = {item["ID"]: counts_from(item) for item in services}
-            if statuses != self.cluster.statuses:
-                self.cluster.statuses = statuses
-                self._announce()
+        await self._read_list(_STATUSES, self.cluster.statuses, lambda item: item["ServiceID"])
 
     async def _read_list(
         self, path: ApiPath[list[T]], known: dict[str, T], key: Callable[[T], str], query: Query = None

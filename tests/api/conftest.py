@@ -1,5 +1,4 @@
 from collections.abc import AsyncIterator
-from dataclasses import replace
 from pathlib import Path
 
 import aiohttp
@@ -63,12 +62,6 @@ async def cluster(node: FakeNode) -> MemoryCluster:
     await node.init(InitRequest())
     assert node.cluster is not None
     return node.cluster
-
-
-@pytest.fixture
-async def without_releases(cluster: MemoryCluster) -> None:
-    """Give the cluster the feature level of 0.3.0, so that the client carries out deployments itself."""
-    await cluster.write(lambda tx: tx.update(replace(cluster.cluster, level=5)))
 
 
 @pytest.fixture

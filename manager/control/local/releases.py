@@ -19,14 +19,11 @@ from manager.control.local.routing import RoutingCalls
 from manager.releases import steps, stopping, submission
 from manager.scheduler.memory import UNMEASURED, MemoryUse
 from manager.state.store import Transaction
-from manager.state.store.level import TooNew
-from manager.state.version_skew import too_new_error
 
 
 class ReleaseCalls(ObjectCalls, RoutingCalls):
     async def submit_release(self, request: ReleaseRequest, request_id: bytes, dry_run: bool = False) -> ReleaseResult:
         release_id = id_for(request_id)
-        await self.check_kind(Release)
         if any(route_fields(item.spec.labels) for item in request.services):
             await self.check_router_image()
         memory = UNMEASURED
@@ -40,10 +37,7 @@ class ReleaseCalls(ObjectCalls, RoutingCalls):
             submission.check_rollback_names(tried.release or Release())
             return tried
 
-        try:
-            result = await self._run_on_copy(check)
-        except TooNew as error:
-            raise too_new_error(error, self._members(), self._store) from None
+        result = await self._run_on_copy(check)
         if dry_run:
             return result
         result = await self._store_release(release_id, request, memory)

@@ -7,7 +7,6 @@ from typing import NamedTuple
 
 from core.docker.images import images_of
 from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, ServiceRefused
-from core.levels import LEVEL_0_5, LEVEL_0_6
 from core.model import DependencyCondition, Release, ReleasedService, ReleaseRequest, ReleaseWatch, Service, ServiceSpec
 from core.model.releases import ReleaseOptions
 from core.model.secrets_and_configs import R, key_of, name_of, noun_of, references_of, referring_to
@@ -45,7 +44,6 @@ from manager.rules.stopped import awaits_first_start, is_stopped, with_dependenc
 from manager.rules.teams import keeps_credentials
 from manager.scheduler.memory import MemoryUse
 from manager.state.store import View
-from manager.state.store.level import level_of
 from manager.transactions.networks import with_network_ids
 from manager.validation import validate_service_spec
 
@@ -71,7 +69,7 @@ def plan_release(view: View, request: ReleaseRequest, memory: MemoryUse) -> Rele
     plan = _Plan(view, request, goal, services, inherited)
     changed = plan.changed
     watch = None
-    if request.options.is_safe and level_of(view) >= LEVEL_0_5:
+    if request.options.is_safe:
         watch = ReleaseWatch()
         changed = with_removal_times(view, changed, services, plan.wanted)
     release = Release(
@@ -90,7 +88,7 @@ def plan_release(view: View, request: ReleaseRequest, memory: MemoryUse) -> Rele
         backups=planned_backups(view, changed, plan.wanted.values()),
         watch=watch,
     )
-    return with_plans(view, release, memory) if watch is not None and level_of(view) >= LEVEL_0_6 else release
+    return with_plans(view, release, memory) if watch is not None else release
 
 
 def _options_of(request: ReleaseRequest, versions: Sequence[Release]) -> ReleaseOptions:

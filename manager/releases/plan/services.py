@@ -38,7 +38,7 @@ def with_plans(view: View, release: Release, memory: MemoryUse) -> Release:
 
 
 def method_of(view: View, release: Release, member: ReleasedService) -> str:
-    """Return the method for a service that is about to get its spec. Below feature level 8, no plan is stored."""
+    """Return the method for a service that is about to get its spec. Version 0.5.0 has stored no plans."""
     if member.plan is not None:
         return member.plan.method
     spec = unpacked(release.specs).wanted[member.name]

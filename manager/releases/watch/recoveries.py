@@ -4,7 +4,6 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from core.clock import SECOND
-from core.levels import LEVEL_0_7
 from core.model.requests import Regression, RequestOutcome, SampledRequest
 from core.settings.service import settings_of
 from manager.routing.requests.failures import count_failed, results_of
@@ -12,7 +11,6 @@ from manager.routing.traffic import Traffic
 from manager.rules.releases import releases_of, services_of
 from manager.rules.worse_paths import kept_paths, unrepaired_release
 from manager.state.store import PENDING, Transaction, View
-from manager.state.store.level import level_of
 
 _PERIOD = 5 * SECOND
 _FEWEST_EXPECTED = 10
@@ -31,7 +29,7 @@ class Recoveries:
         """Record the recovery if all broken paths have worked again. Return the time of the next check, if any."""
         working = self._working.pop(stack, set())
         release = unrepaired_release(releases_of(tx, stack))
-        if release is None or release.watch is None or level_of(tx) < LEVEL_0_7:
+        if release is None or release.watch is None:
             return None
         paths = kept_paths(release)
         working.update(path for path in paths if self._works(tx, stack, path, release.watch.passed_at, now))

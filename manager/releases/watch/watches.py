@@ -4,7 +4,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
 from core.clock import SECOND
-from core.levels import LEVEL_0_6, LEVEL_0_7
 from core.model import Release, ReleaseCause, ReleaseWatch
 from core.model.requests import OUTCOME_TEXTS, RequestOutcome
 from core.settings.releases import Cause, Progress, Revert, State
@@ -21,7 +20,6 @@ from manager.routing.traffic import Traffic
 from manager.rules.releases import changed_services, is_first, services_of
 from manager.rules.worse_paths import broken_paths, describe_paths
 from manager.state.store import Transaction, View
-from manager.state.store.level import level_of
 
 _MAX_RESTORED = 500
 _TIME_TO_END = 15 * SECOND
@@ -127,7 +125,7 @@ class Watches:
                 tx.change(release, watch=watch)
                 return ReleaseCause(Cause.ERRORS, f"the release is strict, and {describe_paths(paths)}")
             tx.change(release, watch=replace(watch, is_over=True, passed_at=now))
-        elif now >= state.ends_at and not release.watch.is_prolonged and level_of(tx) >= LEVEL_0_6:
+        elif now >= state.ends_at and not release.watch.is_prolonged:
             tx.change(release, watch=replace(release.watch, is_prolonged=True))
         return None
 
@@ -151,14 +149,13 @@ class Watches:
     def _with_evidence(self, view: View, release: Release, since: int, now: int) -> ReleaseWatch:
         assert release.watch is not None
         routes = [route.evidence(key, since, now) for key, route in self._stacks[release.stack].routes.items()]
-        if not routes or level_of(view) < LEVEL_0_6:
+        if not routes:
             return release.watch
         evidence = combined(routes)
-        if level_of(view) >= LEVEL_0_7:
-            services = services_of(view, release.stack).values()
-            holds = [item for each in services for item in self._traffic(each.id).holds_since(release.meta.created_at)]
-            evidence = replace(evidence, held=sum(item.held for item in holds))
-            evidence = replace(evidence, hold_failures=sum(item.failures for item in holds))
+        services = services_of(view, release.stack).values()
+        holds = [item for each in services for item in self._traffic(each.id).holds_since(release.meta.created_at)]
+        evidence = replace(evidence, held=sum(item.held for item in holds))
+        evidence = replace(evidence, hold_failures=sum(item.failures for item in holds))
         return replace(release.watch, evidence=evidence)
 
 

@@ -25,7 +25,7 @@ from pyswarm.cli.volume.notes import print_plan
 from pyswarm.cli.waiting import pass_waiting_client
 from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.deployment.images import pin_image
-from pyswarm.client.deployment.service_calls import check_known_fields, check_services, send_creation
+from pyswarm.client.deployment.service_calls import check_services, send_creation
 from pyswarm.client.errors import unless_not_found
 from pyswarm.client.failover import Effect
 from pyswarm.client.formatting import tagged_image_name
@@ -88,7 +88,6 @@ def _random_name() -> str:
 def create(client: Client, /, image: str, arguments: tuple[str, ...], **given: FlagValue) -> None:
     name = given["name"] or _random_name()
     spec = service_spec(name, image, arguments, given)
-    check_known_fields(client, spec)
     if main_of(spec):
         _follow_main(client, spec, given)
     add_references(client, spec["TaskTemplate"]["ContainerSpec"], given)

@@ -75,7 +75,7 @@ def _deploy(client: Client, stack: str, given: Mapping[str, FlagValue]) -> None:
     with client.remembering():
         prefetch_stack(client, stack, "deploy")
         options = with_cluster_settings(client, options, console)
-        stored = variables_for(client, stack, options, console, intent="deploy")
+        stored = variables_for(client, stack, console, intent="deploy")
         files = read_stack(given, stack, wanted=options.services, stored=stored, piped=piped)
         with hiding(files.hidden):
             desired = _checked_stack(client, stack, files, options, console)

@@ -25,9 +25,6 @@ def explain(client: Client, stack: str) -> None:
     notes, is_fine = [], True
     for name in names:
         explanation = read_explanation(client, name)
-        if "Findings" not in explanation:  # the daemon has an earlier version
-            is_fine = False
-            print_text(f"{name}: {explanation['Message']}")
         findings = findings_of(explanation)
         notes += [(name, item) for item in findings if item["Severity"] == NOTE and item["Kind"] != "running"]
         if lines := problem_lines(findings, explanation):

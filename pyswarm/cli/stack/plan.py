@@ -84,7 +84,7 @@ def _print_plan(client: Client, stack: str, given: Mapping[str, FlagValue]) -> b
     except CannotConnect:
         _print_errors_of_files(given, stack, options.services, piped)
         raise
-    stored = variables_for(client, stack, options, console, intent="dry-run")
+    stored = variables_for(client, stack, console, intent="dry-run")
     files = read_stack(given, stack, wanted=options.services, stored=stored, piped=piped)
     warn_of_mistaken_stack(client, files)
     with hiding(files.hidden):

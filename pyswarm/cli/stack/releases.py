@@ -13,7 +13,7 @@ from pyswarm.cli.stack.flags import stack_argument
 from pyswarm.cli.waiting import pass_waiting_client
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.deployment.options import DeployOptions
-from pyswarm.client.deployment.releases import path_of, require_releases, with_cluster_settings
+from pyswarm.client.deployment.releases import path_of, with_cluster_settings
 from pyswarm.client.deployment.rollback import cancel_release
 from pyswarm.client.formatting import ago
 from pyswarm.client.lookups import objects_of
@@ -47,7 +47,6 @@ LISTING = Listing(
 @click.option("-q", "--quiet", is_flag=True, help="Only display the numbers.")
 @click.pass_obj
 def releases(client: Client, stack: str, template: str, quiet: bool) -> None:
-    require_releases(with_cluster_settings(client, DeployOptions(), Console()), "stack releases")
     found = client.get(ApiPath[list[api.Release]](path_of(stack, "releases")))
     if not found:
         raise click.ClickException(f"stack {stack} has no releases: only `pyswarm stack deploy` makes them")

@@ -7,8 +7,7 @@ from itertools import chain
 
 import click
 
-from core.errors import FailedPrecondition, NotFound, PyswarmError
-from core.levels import LEVEL_0_4
+from core.errors import NotFound, PyswarmError
 from core.settings.labels import STACK
 from pyswarm.cli.output.hints import with_hint_flags
 from pyswarm.cli.output.printing import print_text
@@ -54,10 +53,6 @@ _READS_FILES = ("build", "no_cache", "pull", "files", "profiles", "env_files", "
 @pass_waiting_client
 def run(client: Client, /, service: str, arguments: tuple[str, ...], **given: FlagValue) -> int:
     try:
-        if client.feature_level() < LEVEL_0_4:
-            raise FailedPrecondition(
-                f"the daemon at {client.host} is too old for `stack run`: update pyswarm, or use `pyswarm exec`"
-            )
         with redirect_stdout(sys.stderr):  # standard output belongs to the command
             spec, headers = _find_spec(client, service, given)
         _override(spec["TaskTemplate"]["ContainerSpec"], arguments, given)

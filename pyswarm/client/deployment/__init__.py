@@ -4,6 +4,4 @@
 print nothing: they send their messages and their progress to a `Reporter`.
 
 `stack deploy` builds, sends one release (`releases.py`) and shows the leader's progress (`release_waiting.py`).
-`direct/` changes the services itself, for clusters below feature level 6 and for stacks that are too large for a
-release.
 """

@@ -15,11 +15,10 @@ from pyswarm.client.deployment.images import registry_path
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.stack_images import image_of
-from pyswarm.client.errors import ApiError, unless_not_found
+from pyswarm.client.errors import ApiError
 from pyswarm.client.formatting import tagged_image_name
 from pyswarm.client.images.inputs import dockerfile_of
 from pyswarm.client.images.upload import IMAGES
-from pyswarm.client.older_errors import lookup_code_from
 from pyswarm.client.registry_auth import auth_headers
 from pyswarm.common import api
 
@@ -111,9 +110,7 @@ def built_services(
 
 def _is_stored(client: Client, built: str) -> bool:
     """Return whether the cluster has an image with this name, as it does after `stack rm`."""
-    return any(
-        image["Reference"].startswith(f"{built}@") for image in unless_not_found(lambda: client.get(IMAGES)) or ()
-    )
+    return any(image["Reference"].startswith(f"{built}@") for image in client.get(IMAGES))
 
 
 def _runs(service: api.Service | None, built: str, image: str) -> Runs:
@@ -128,5 +125,5 @@ def _look_up(client: Client, image: str, with_registry_auth: bool) -> Lookup:
     try:
         client.get(registry_path(image), headers=auth_headers(image) if with_registry_auth else {})
     except ApiError as error:
-        return _LOOKUPS.get(error.kind or lookup_code_from(error.reason), Lookup.UNKNOWN)
+        return _LOOKUPS.get(error.kind, Lookup.UNKNOWN)
     return Lookup.FOUND

@@ -3,7 +3,6 @@
 import os
 from pathlib import Path
 
-from core.levels import LEVEL_0_5
 from pyswarm.client.compose.binds import bind_mounts
 from pyswarm.client.compose.document import StackError
 from pyswarm.client.compose.interpolation import PROJECT_NAME
@@ -15,7 +14,6 @@ from pyswarm.client.deployment.desired import DesiredStack, with_placeholder_ids
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.hazards import hazards_of, hazards_read, report
-from pyswarm.client.inputs.mounts import named_volumes
 from pyswarm.client.lookups import services_by_name
 from pyswarm.client.reads import Read
 from pyswarm.common import api
@@ -23,11 +21,6 @@ from pyswarm.common import api
 
 def check_data(client: Client, desired: DesiredStack, options: DeployOptions, reporter: Reporter) -> None:
     """Report the managers' warnings, and raise OperationFailed for their refusals. Change nothing."""
-    if any(map(named_volumes, desired.services)) and client.feature_level() < LEVEL_0_5:
-        reporter.warn_once(
-            "WARNING: the daemon is too old for most checks of whether this deployment shares or hides data: run "
-            "`pyswarm node upgrade`"
-        )
     hazards = hazards_of(client, _proposal(client, desired, options))
     for hazard in hazards:
         if hazard["Refusal"]:
@@ -46,7 +39,7 @@ def _proposal(client: Client, desired: DesiredStack, options: DeployOptions) -> 
     proposal: api.Proposal = {
         "Services": [*with_placeholder_ids(desired.services), *desired.left_alone],
         "ShareData": options.share_data,
-        "Planned": options.has_plans,
+        "Planned": options.is_safe,
         "Deployment": {
             "Stack": desired.name,
             "Safe": options.is_safe,

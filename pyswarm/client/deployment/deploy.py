@@ -1,4 +1,4 @@
-"""Deploys a stack: as a release that the cluster carries out, or else directly."""
+"""Deploys a stack, as a release that the cluster carries out."""
 
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
@@ -8,22 +8,19 @@ from pyswarm.client.connection import Client
 from pyswarm.client.deployment.builds import StackBuilds
 from pyswarm.client.deployment.data_checks import check_data
 from pyswarm.client.deployment.desired import DesiredStack
-from pyswarm.client.deployment.direct.deploy import deploy_directly
-from pyswarm.client.deployment.direct.sending import description
 from pyswarm.client.deployment.first_reads import state_reads
-from pyswarm.client.deployment.groups import independent_groups
 from pyswarm.client.deployment.moved_tags import choose_images
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.outages import early_removals
 from pyswarm.client.deployment.overwrites import warn_of_overwrites
+from pyswarm.client.deployment.prerequisites import in_order
 from pyswarm.client.deployment.release_waiting import ReleaseFailed, ReleaseWait
-from pyswarm.client.deployment.releases import NOTHING_CHANGED, try_release
+from pyswarm.client.deployment.releases import NOTHING_CHANGED, send_release
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.routes import report_removed_routes
 from pyswarm.client.deployment.service_waiting import report_schedules
 from pyswarm.client.deployment.side_effects import warn_of_data, warn_of_deployment
 from pyswarm.client.deployment.stack_images import Headers, prepare_services
-from pyswarm.client.deployment.too_large import check_migrations
 from pyswarm.client.errors import OperationFailed
 from pyswarm.client.images.upload import across_managers
 from pyswarm.client.lookups import objects_of, services_by_name, specs_of
@@ -46,7 +43,6 @@ class Prepared(NamedTuple):
     """The services' credentials for their registries."""
     hints: str
     """Lines to add to an error."""
-    is_release: bool
 
 
 def prepare_deployment(client: Client, desired: DesiredStack, options: DeployOptions, reporter: Reporter) -> Prepared:
@@ -59,12 +55,11 @@ def prepare_deployment(client: Client, desired: DesiredStack, options: DeployOpt
     _warn_of_rights(desired, before, reporter)
     warn_of_overwrites(client, desired, before, options, reporter)
     tried = None
-    if options.has_plans:
-        tried = try_release(client, desired, headers, options, reporter, is_dry_run=True, intent="deploy")
+    if options.is_safe:
+        tried = send_release(client, desired, headers, options, reporter, is_dry_run=True, intent="deploy")
     warn_of_deployment(client, desired, before, tried, options, reporter)
     _warn_of_removals(tried, reporter)
-    is_release = tried is not None if options.has_plans else options.has_releases
-    return Prepared(desired, before, headers, hints, is_release)
+    return Prepared(desired, before, headers, hints)
 
 
 def deploy_stack(client: Client, prepared: Prepared, options: DeployOptions, reporter: Reporter) -> None:
@@ -72,13 +67,8 @@ def deploy_stack(client: Client, prepared: Prepared, options: DeployOptions, rep
 
     Raise OperationFailed if a change fails or the services do not come up. The message says which state the stack has.
     """
-    desired, before, headers, hints, is_release = prepared
-    response = try_release(client, desired, headers, options, reporter) if is_release else None
-    if not response:
-        if options.has_releases:
-            check_migrations(client, desired, before, options, reporter)
-        deploy_directly(client, desired.without_leader(), before, headers, hints, options, reporter)
-        return
+    desired, before, headers, hints = prepared
+    response = send_release(client, desired, headers, options, reporter)
     stack, release = desired.name, response.get("Release")
     if options.strict and release and not release.get("Strict"):  # the request has joined a running release
         raise OperationFailed(
@@ -97,7 +87,7 @@ def deploy_stack(client: Client, prepared: Prepared, options: DeployOptions, rep
         raise OperationFailed("\n".join(lines) + hints) from None
     if options.wait:  # only a container shows its image's volumes
         created = [spec for spec in desired.services if spec["Name"] not in before]
-        warn_of_data(client, created, {} if options.has_plans else None, set(), reporter)
+        warn_of_data(client, created, {} if options.is_safe else None, set(), reporter)
     if any(map(is_cron_job, desired.services)):
         report_schedules(objects_of(client, "services", stack), reporter)
 
@@ -156,8 +146,9 @@ def _report_like_docker(
     removed = sorted(item["Name"] for item in entries if item["Action"] == Action.REMOVE)
     for name in removed:
         reporter.info(f"Removing service {name}")
-    for (service,) in independent_groups(desired.services, 1):
-        reporter.info(description(service, before.get(service["Name"])))
+    for name in in_order(desired.services):
+        known = before.get(name)
+        reporter.info(f"Updating service {name} (id: {known['ID']})" if known else f"Creating service {name}")
 
 
 def _warn_of_removals(response: api.ReleaseResult | None, reporter: Reporter) -> None:
@@ -166,10 +157,11 @@ def _warn_of_removals(response: api.ReleaseResult | None, reporter: Reporter) ->
 
 
 def _warn_of_rights(desired: DesiredStack, existing: Mapping[str, api.Service], reporter: Reporter) -> None:
+    specs = specs_of(existing)
     lines = [
         f"!   {service['Name']}: {text}"
         for service in desired.services
-        for text in gained_rights(specs_of(existing).get(service["Name"]), service)
+        for text in gained_rights(specs.get(service["Name"]), service)
     ]
     if lines:
         heading = "! WARNING: these services gain access to their nodes, beyond that of a usual container:"

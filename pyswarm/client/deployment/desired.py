@@ -26,7 +26,6 @@ from pyswarm.client.connection import Client, files_path
 from pyswarm.client.deployment.existing_networks import check_networks
 from pyswarm.client.deployment.mount_hints import uncopied_paths
 from pyswarm.client.deployment.node_paths import label_paths
-from pyswarm.client.deployment.older_managers import with_default_orders
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.port_order import port_holders, published_ports
 from pyswarm.client.deployment.private_secrets import make_secrets_private
@@ -35,8 +34,8 @@ from pyswarm.client.deployment.refusals import check_policy, policy_read, refusa
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.routes import check_routes, former_owner, removed_routes, route_reads
 from pyswarm.client.deployment.safe_defaults import stated_updates, with_safe_defaults
-from pyswarm.client.deployment.service_calls import check_known_fields, check_read, check_services
-from pyswarm.client.errors import NOT_FOUND, ApiError
+from pyswarm.client.deployment.service_calls import check_read, check_services
+from pyswarm.client.errors import ApiError
 from pyswarm.client.inputs.families import FAMILIES
 from pyswarm.client.lookups import require_own
 from pyswarm.client.project_files.mounts import Copied
@@ -65,10 +64,6 @@ class DesiredStack(NamedTuple):
     stated: Mapping[str, api.StatedUpdate] = {}
     """What the files state about updates, by the names of the services whose order the leader chooses."""
 
-    def without_leader(self) -> "DesiredStack":
-        """Return the stack with the orders that the leader would choose, for a deployment without a release."""
-        return self._replace(services=with_default_orders(self.services, self.stated), stated={})
-
 
 def desired_stack(
     client: Client,
@@ -91,8 +86,6 @@ def desired_stack(
     _check_owner(client, stack, name, intent)
     stack = with_implied_mounts(stack)
     desired, existing = _converted(client, stack, name, options, reporter)
-    for service in desired.services:
-        check_known_fields(client, service)
     _keep_counts(desired.services, existing)
 
     checked = with_placeholder_ids(desired.services)
@@ -119,7 +112,7 @@ def _converted(
     on_nodes = label_paths(client, stack, name, services, existing, options.leave_data)
     stated: Mapping[str, api.StatedUpdate] = {}
     if options.is_safe:
-        services, stated = _under_safe(services, stack, options)
+        services, stated = _under_safe(services, stack)
     _warn_of_differences(stack, name, existing, options, reporter)
     _warn(reporter, [f"WARNING: {warning}" for warning in (*copied.warnings, *on_nodes.warnings)])
     notes = [*copied.notes, *on_nodes.notes]
@@ -127,14 +120,11 @@ def _converted(
 
 
 def _under_safe(
-    services: list[api.ServiceSpec], stack: Stack, options: DeployOptions
+    services: list[api.ServiceSpec], stack: Stack
 ) -> tuple[list[api.ServiceSpec], Mapping[str, api.StatedUpdate]]:
     """Return the specs with the defaults of the policy `safe`, and what the leader needs to choose their orders."""
     stated = stated_updates(services, stack)
-    services = with_safe_defaults(services, stack, can_end_streams=options.has_plans)
-    if not options.leader_chooses_order:
-        services = with_default_orders(services, stated, options.has_watch)
-        stated = {}
+    services = with_safe_defaults(services, stack)
     make_secrets_private(services, stack)
     return services, stated
 
@@ -145,7 +135,6 @@ def _warn_of_differences(
     """Warn of what the cluster does differently from Compose."""
     if not options.is_safe:
         _warn(reporter, once_each(short_starts(stack)))
-    if not options.has_plans:
         _warn(reporter, once_each(lost_volumes(stack)))
     deployed = {service["Spec"]["Name"] for service in existing}
     new_keys = [key for key in stack.services if service_name(name, key) not in deployed]
@@ -289,8 +278,7 @@ def _check_new_networks(client: Client, stack: Stack, desired: DesiredStack, kno
             if read := new.get(object_name(desired.name, key, definition)):
                 client.ask(read)
         except ApiError as error:
-            if error.status != NOT_FOUND:  # daemons of earlier versions lack the route
-                definition.fail("", error.reason)
+            definition.fail("", error.reason)
 
 
 def _check_routes(

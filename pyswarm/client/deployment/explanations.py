@@ -45,15 +45,15 @@ def read_explanation(client: Client, name: str) -> api.Explanation:
 
 def release_findings(client: Client, stack: str) -> list[api.Finding]:
     """Return a finding if the stack's newest release runs, has not succeeded, or has left paths worse."""
-    found = unless_not_found(client.ask, release_findings_read(stack)) or ()
+    found = client.ask(release_findings_read(stack))
     return [item for item in found if item["Code"] in ("release", "worse-paths")]
 
 
 def release_findings_read(stack: str) -> Read[list[api.Finding]]:
-    return Read(FINDINGS, {"filters": {"stack": [stack], "subject": ["stack"]}})  # older daemons refuse newer codes
+    return Read(FINDINGS, {"filters": {"stack": [stack], "subject": ["stack"]}})
 
 
 def ttl_notes(client: Client, stack: str = "") -> list[str]:
     """Return a line that says when the stack expires, if it has a ttl. Without `stack`, return those of all stacks."""
-    found = unless_not_found(lambda: client.get(FINDINGS, {"filters": {"code": ["ttl"]}})) or ()
+    found = client.get(FINDINGS, {"filters": {"code": ["ttl"]}})
     return [f"note: {item['Message']}" for item in found if stack in ("", item["Subject"]["Name"])]

@@ -12,7 +12,7 @@ from pyswarm.client.compose.section import Section
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.desired import DesiredStack
 from pyswarm.client.deployment.options import DeployOptions
-from pyswarm.client.deployment.releases import try_release
+from pyswarm.client.deployment.releases import send_release
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.stack_images import Headers, image_of, keep_pinned_image
 from pyswarm.client.stopping import is_job
@@ -53,7 +53,7 @@ def choose_images(
         return notes
     policies = _pull_policies(desired)
     without_updates = _with_present_images(desired, existing, updated)
-    tried = try_release(client, without_updates, headers, options, reporter, is_dry_run=True)
+    tried = send_release(client, without_updates, headers, options, reporter, is_dry_run=True)
     for name, spec in updated.items():
         is_chosen = bool(options.moved_tags or policies[name])
         warning = _warning(spec, tried)
@@ -103,10 +103,10 @@ def _with_present_images(
     return desired._replace(services=services)
 
 
-def _warning(spec: api.ServiceSpec, tried: api.ReleaseResult | None) -> str:
+def _warning(spec: api.ServiceSpec, tried: api.ReleaseResult) -> str:
     """Return the line about a newer image. `tried` is a dry run with the present one."""
     name = spec["Name"]
-    if tried is None or any(item["Name"] == name for item in changed_services(tried.get("Release"))):
+    if any(item["Name"] == name for item in changed_services(tried.get("Release"))):
         return f"! {name} also changes its image, because {_news(spec)}"
     return f"! {name} restarts only because {_news(spec)}"
 

@@ -15,7 +15,6 @@ from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.stack_images import Headers, prepare_services
 from pyswarm.client.deployment.subset import limited_to
 from pyswarm.client.deployment.supporting_objects import create_objects
-from pyswarm.client.errors import unless_not_found
 from pyswarm.client.images.upload import across_managers
 from pyswarm.client.lookups import services_by_name
 from pyswarm.client.project_files.upload import store_archive
@@ -51,7 +50,7 @@ def spec_from_files(
 
 def warn_of_undone_version(client: Client, stack: str, name: str, reporter: Reporter) -> None:
     """Warn if a revert or rollback has left the service with a version that it has undone for the others."""
-    releases = unless_not_found(client.ask, releases_read(stack)) or []
+    releases = client.ask(releases_read(stack))
     if version := _undone_version(releases, name):
         reporter.warn(
             f"WARNING: {name} still has its image and settings {version}, unlike the other services. For the version "

@@ -36,24 +36,6 @@ class DeployOptions(NamedTuple):
     """Whether a release fails if it would be kept although paths became worse."""
     policy: str | None = None
     """The release policy. `with_cluster_settings` replaces None by the cluster's."""
-    has_releases: bool = False
-    """Whether the cluster carries out releases. `with_cluster_settings` sets it."""
-    stores_origin: bool = False
-    """Whether the cluster's releases store their project's origin and commit time. `with_cluster_settings` sets it."""
-    has_watch: bool = False
-    """Whether the cluster's releases can keep old tasks during their watch. `with_cluster_settings` sets it."""
-    has_restarts: bool = False
-    """Whether the cluster's releases can restart services. `with_cluster_settings` sets it."""
-    has_plans: bool = False
-    """Whether the leader plans this release: under `safe`, from feature level 8. `with_cluster_settings` sets it."""
-    leader_chooses_order: bool = False
-    """Whether it also chooses the order and announces the outages: from feature level 9."""
-    stores_inputs: bool = False
-    """Whether the cluster stores variables, and the files of each release. `with_cluster_settings` sets it."""
-    stores_digests: bool = False
-    """Whether a release records which stored variables it has got. `with_cluster_settings` sets it."""
-    compresses: bool = False
-    """Whether all managers accept a compressed release. `with_cluster_settings` sets it."""
     has_default_name: bool = False
     """Whether the command does not name the stack."""
     share_data: bool = False

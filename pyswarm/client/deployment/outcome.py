@@ -8,20 +8,20 @@ from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 
 from core.clock import SECOND
+from core.units import format_duration
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.explanations import problem_lines, read_explanation
 from pyswarm.client.deployment.options import DEFAULT_TIMEOUT
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.service_waiting import findings_read, read_findings
 from pyswarm.client.deployment.statuses import with_statuses
-from pyswarm.client.deployment.waiting import not_up
 from pyswarm.client.errors import OperationFailed, unless_not_found
 from pyswarm.client.formatting import seconds_of
 from pyswarm.client.lookups import objects_of
 from pyswarm.client.progress.report import Line
-from pyswarm.client.progress.verification import Verification
+from pyswarm.client.progress.verification import Verification, url_lines
 from pyswarm.client.retry import across_restarts
-from pyswarm.client.texts.findings import ERROR, NOTE
+from pyswarm.client.texts.findings import ERROR, NOTE, VOLUME, attention, labelled
 from pyswarm.common import api
 
 _PERIOD = 0.4
@@ -70,6 +70,26 @@ def await_outcome(
         show([Line(name, _waiting_text(items[0])) for name, items in pending.items()])
         time.sleep(_PERIOD)
     return {name: Verification.of(items) for name, items in found.items()}
+
+
+def conclude(stack: str, services: Mapping[str, Verification], reporter: Reporter) -> None:
+    """Report the findings about services that have come up, and the URLs of their routes. The keys are names."""
+    remarks: dict[str, api.Finding] = {}
+    for name, verification in services.items():
+        for item in verification.remarks:
+            message = item["Message"] if item["Kind"] == VOLUME else f"{name}: {item['Message']}"
+            remarks[message] = {**item, "Message": message}
+    for line in labelled(remarks.values()):
+        reporter.warn(line)
+    if problems := [item for verification in services.values() for item in verification.problems]:
+        reporter.status(f"Stack {stack} is up to date, {attention(problems)}")
+    for line in url_lines(sorted(url for verification in services.values() for url in verification.urls)):
+        reporter.status(line)
+
+
+def not_up(stack: str, limit: int | None) -> str:
+    """Return the first line of a failure. `limit` is the time (ns) that has passed, if that is the cause."""
+    return f"{stack} did not come up{f' within {format_duration(limit)}' if limit else ''}:"
 
 
 def errors_of(client: Client, names: Sequence[str]) -> dict[str, str]:

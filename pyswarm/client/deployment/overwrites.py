@@ -11,7 +11,7 @@ from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.other_settings import may_lack_flags, other_inputs, suspicious_changes
 from pyswarm.client.deployment.releases import NOTHING_CHANGED, path_of, releases_read
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.errors import OperationFailed, unless_not_found
+from pyswarm.client.errors import OperationFailed
 from pyswarm.client.lookups import specs_of
 from pyswarm.client.texts.releases import commit_of
 from pyswarm.common import api
@@ -27,9 +27,9 @@ def warn_of_overwrites(
     reporter: Reporter,
 ) -> None:
     """Warn, and ask if flags may be missing. `existing` has the stack's services by name. Raises OperationFailed."""
-    if not existing or not options.has_releases:
+    if not existing:
         return
-    listed = unless_not_found(client.ask, releases_read(desired.name)) or []
+    listed = client.ask(releases_read(desired.name))
     releases = [release for release in listed if not release.get("IsRestart")]
     for warning in _scaling_warnings(client, desired, existing, releases):
         reporter.warn(f"WARNING: {warning}")

@@ -14,7 +14,7 @@ from pyswarm.client.deployment.moved_tags import choose_images
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.outages import early_removals
 from pyswarm.client.deployment.overwrites import warn_of_overwrites
-from pyswarm.client.deployment.releases import dry_run_read, try_release
+from pyswarm.client.deployment.releases import dry_run_read, send_release
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.safe_defaults import with_chosen_order
 from pyswarm.client.deployment.service_calls import check_read, check_services
@@ -25,7 +25,6 @@ from pyswarm.client.deployment.side_effects import (
     warn_of_deployment,
 )
 from pyswarm.client.deployment.stack_images import Headers, prepare_services
-from pyswarm.client.deployment.too_large import check_migrations
 from pyswarm.client.lookups import network_names, objects_of, objects_read, services_by_name, specs_of
 from pyswarm.client.reads import Read
 from pyswarm.client.stopping import is_job, resumed
@@ -58,46 +57,34 @@ def plan_stack(
     needed_builds = builds.plan()
     known = [item for item in desired.services if item["Name"] in existing]
     on_all_nodes = [item for item in desired.services if {"Global", "GlobalJob"} & item["Mode"].keys()]
-    resolved = desired.services if options.has_plans or on_all_nodes else known  # for the platforms of new images
+    resolved = desired.services if options.is_safe or on_all_nodes else known  # for the platforms of new images
     headers = prepare_services(client, resolved, existing, builds.services, options, reporter)
     for note in choose_images(client, desired, existing, headers, options, reporter):
         reporter.warn(note)
     client.prefetch(_last_reads(desired, known, on_all_nodes, headers, options))
     if on_all_nodes:
         check_services(client, with_placeholder_ids(on_all_nodes), reporter)  # now with their images' platforms
-    tried = None
-    if options.has_releases:
-        tried = try_release(client, desired, headers, options, reporter, is_dry_run=True)
-        if tried is None:
-            check_migrations(client, desired, existing, options, reporter)
+    tried = send_release(client, desired, headers, options, reporter, is_dry_run=True)
     warn_of_deployment(client, desired, existing, tried, options, reporter, others=known)
-    if tried:
-        for note in _release_notes(client, desired.name, tried):
-            reporter.warn(note)
+    for note in _release_notes(client, desired.name, tried):
+        reporter.warn(note)
     if options.ttl is not None:
         reporter.warn(ttl_note(desired.name, options.ttl))
 
     ids = {noun: _ids_by_name(client, noun) for noun in NOUNS}
     networks = network_names(client) if existing else {}
     lines = list(needed_builds)
-    lines += _new_objects(client, desired, ids, bool(tried))
+    lines += _new_objects(client, desired, ids)
     lines += _services(_as_stored(desired, existing, tried), existing, ids, networks, options.prune, show_values)
-    if tried:
-        lines += _repeated_runs(tried, existing)
-        lines += [
-            f"~ service {item['Name']}: is stopped, and starts" for item in started_services(tried.get("Release"))
-        ]
-    if tried and (lines or any("Refilled" in plan for plan in plans_of(tried.get("Release")).values())):
+    lines += _repeated_runs(tried, existing)
+    lines += [f"~ service {item['Name']}: is stopped, and starts" for item in started_services(tried.get("Release"))]
+    if lines or any("Refilled" in plan for plan in plans_of(tried.get("Release")).values()):
         lines += plan_lines(tried.get("Release"))
     return lines
 
 
-def _as_stored(
-    desired: DesiredStack, existing: Mapping[str, api.Service], tried: api.ReleaseResult | None
-) -> DesiredStack:
-    """Return the stack with the orders that the leader has chosen. Without a release, they are the present ones."""
-    if tried is None:
-        return desired.without_leader()
+def _as_stored(desired: DesiredStack, existing: Mapping[str, api.Service], tried: api.ReleaseResult) -> DesiredStack:
+    """Return the stack with the orders that the leader has chosen. Unchanged services keep their present ones."""
     released = tried.get("Release", {}).get("Services", ())
     chosen = specs_of(existing) | {item["Name"]: item["Spec"] for item in released if "Spec" in item}
     services = [
@@ -117,9 +104,8 @@ def _last_reads(
     """Yield the requests that a plan makes once it has the images. The caller prints the volumes' places."""
     if on_all_nodes:
         yield check_read(with_placeholder_ids(on_all_nodes))
-    if options.has_releases:
-        yield dry_run_read(desired, headers, options)
-        yield release_findings_read(desired.name)
+    yield dry_run_read(desired, headers, options)
+    yield release_findings_read(desired.name)
     yield from unnamed_volume_reads(known, options)
     yield from (Read(files_path(noun)) for noun in NOUNS)
     yield Read("/networks")
@@ -147,7 +133,7 @@ def _repeated_runs(response: api.ReleaseResult, existing: Mapping[str, api.Servi
             yield f"~ service {item['Name']}: must run, because it has not completed yet"
 
 
-def _new_objects(client: Client, desired: DesiredStack, ids: _Ids, is_release: bool) -> Iterator[str]:
+def _new_objects(client: Client, desired: DesiredStack, ids: _Ids) -> Iterator[str]:
     """Yield the lines for networks, secrets and configs. Write the versions that a release restores into `ids`."""
     networks = {network["Name"] for network in objects_of(client, "networks", desired.name)}
     for network in desired.networks:
@@ -161,7 +147,7 @@ def _new_objects(client: Client, desired: DesiredStack, ids: _Ids, is_release: b
                 yield f"+ {noun} {item['Name']}"
             elif (found := compare(client, noun, item))["Same"]:
                 continue
-            elif is_release and found["ID"]:
+            elif found["ID"]:
                 ids[noun][item["Name"]] = found["ID"]
                 yield f"~ {noun} {item['Name']}: returns to data that is still in use"
             else:
@@ -176,11 +162,12 @@ def _services(
     prune: bool,
     show_values: bool,
 ) -> Iterator[str]:
-    specs = ({} if prune else specs_of(existing)) | {service["Name"]: service for service in desired.services}
+    present = specs_of(existing)
+    specs = ({} if prune else present) | {service["Name"]: service for service in desired.services}
     for service in desired.services:
         if service["Name"] not in existing:
             yield f"+ service {service['Name']}"
-            yield from (f"    {line}" for line in planned_role(service, specs_of(existing)))
+            yield from (f"    {line}" for line in planned_role(service, present))
             yield from (f"    {field}: {settings}" for field, settings in route_settings(service).items())
             yield from _rights(None, service)
             continue

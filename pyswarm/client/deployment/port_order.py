@@ -43,17 +43,6 @@ def port_holders(services: Sequence[api.ServiceSpec], existing: Mapping[str, api
         ) from None
 
 
-def has_released_ports(before: api.Service, service: api.Service) -> bool:
-    """Return whether the managers have released the ports that the service has given up.
-
-    `before` is the service before its update, and `service` is the service now.
-    """
-    given_up = published_ports(before["Spec"].get("EndpointSpec")).keys() - published_ports(
-        service["Spec"].get("EndpointSpec")
-    )
-    return given_up.isdisjoint(published_ports(service.get("Endpoint")))
-
-
 def published_ports(endpoint: api.Endpoint | api.EndpointSpec | None) -> dict[tuple[str, int, str], str]:
     """Return the mode of each published port that has a number. The keys are protocol, number and host address."""
     return {

@@ -32,7 +32,7 @@ def convert_project_paths(
     client.prefetch([Read(VOLUMES, {"all": True}), paths_read()])
     state = ClusterState(
         objects_of(client, "services", name),
-        unless_not_found(lambda: client.get(VOLUMES, {"all": True})) or (),
+        client.get(VOLUMES, {"all": True}),
         stored_paths(client) or (),
         lambda reference: unless_not_found(lambda: client.get(f"{IMAGES}/{reference}")) is not None,
         pins=copies and not Policy(client.get("/swarm")["Spec"].get("VolumePlacement") or Policy.PREFER).waits,

@@ -9,14 +9,13 @@ from contextlib import contextmanager
 from functools import partial
 
 from core.errors import InvalidArgument
-from core.levels import LEVEL_0_5
 from pyswarm.client.compose.document import Items, Place, StackError, Table
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import object_name, service_name
 from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.services import service_body
 from pyswarm.client.connection import Client, path_to
-from pyswarm.client.errors import BAD_REQUEST, NOT_FOUND, ApiError, OperationFailed
+from pyswarm.client.errors import BAD_REQUEST, ApiError, OperationFailed
 from pyswarm.client.reads import Read
 from pyswarm.client.texts.teams import default_limit_notes
 from pyswarm.common import api
@@ -36,10 +35,8 @@ def _policy_path(name: str) -> str:
 def check_policy(client: Client, stack: Stack, name: str, read: Read[api.PolicyReview]) -> list[str]:
     """Raise OperationFailed with all that the stack's team refuses. Otherwise, return notes on its default limits.
 
-    Invalid specs and older daemons are left to `refusals_with_lines`.
+    Invalid specs are left to `refusals_with_lines`.
     """
-    if client.feature_level() < LEVEL_0_5:
-        return []
     policy = _Policy(client, stack, name)
     review = policy.review(read)
     if review is None:
@@ -73,11 +70,11 @@ class _Policy:
         """By the service's spec as JSON. The searches for a service's refusals try mostly the same specs."""
 
     def review(self, read: Read[api.PolicyReview]) -> api.PolicyReview | None:
-        """Return None if a spec is invalid, or the daemon lacks the route."""
+        """Return None if a spec is invalid."""
         try:
             return self._client.ask(read)
         except ApiError as error:
-            if error.status not in (BAD_REQUEST, NOT_FOUND):
+            if error.status != BAD_REQUEST:
                 raise
             return None
 

@@ -12,12 +12,11 @@ from core.settings.releases import ACTIVE, Action, Cause, Progress, Revert, Stat
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.deployment.explanations import failure_reasons
 from pyswarm.client.deployment.options import DEFAULT_TIMEOUT, DeployOptions
-from pyswarm.client.deployment.outcome import await_outcome, errors_of, kills_in
+from pyswarm.client.deployment.outcome import await_outcome, conclude, errors_of, kills_in, not_up
 from pyswarm.client.deployment.releases import path_of
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.service_waiting import read_findings
 from pyswarm.client.deployment.statuses import with_statuses
-from pyswarm.client.deployment.waiting import conclude, not_up
 from pyswarm.client.errors import OperationFailed
 from pyswarm.client.lookups import objects_of
 from pyswarm.client.progress.report import Line, one_line
@@ -248,7 +247,7 @@ class ReleaseWait:
                 continue
             service, status = states[detail.name]
             detail.line(service, status, time.monotonic())
-            if "Switched" in item or "SecondWatch" in item:
+            if "Switched" in item:
                 errors = [one_line(slot["Error"]) for slot in status.get("Slots", ()) if "Error" in slot]
                 texts[detail.name] = "; a new task: ".join([progress_of(item), *errors[:1]])
             elif not detail.done and not detail.error:  # only the leader decides on success and failure

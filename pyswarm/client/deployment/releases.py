@@ -7,14 +7,13 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from core.levels import LEVEL_0_4, LEVEL_0_5, LEVEL_0_6, LEVEL_0_7
 from core.settings.releases import NO_LIMIT, SAFE, SWARM
 from core.settings.stacks import digests_of
 from pyswarm.client.connection import COMPRESSED, ApiPath, Client, path_to
 from pyswarm.client.deployment.checkout import commit_in, commit_time_in, origin_of
 from pyswarm.client.deployment.desired import DesiredStack
-from pyswarm.client.deployment.groups import prerequisites
 from pyswarm.client.deployment.options import DeployOptions
+from pyswarm.client.deployment.prerequisites import prerequisites
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.safe_defaults import without_order
 from pyswarm.client.deployment.stack_images import Headers
@@ -27,7 +26,6 @@ from pyswarm.common import api
 from pyswarm.common.batch import REGISTRY_AUTH
 from pyswarm.common.json_objects import omit_none, omit_zero
 
-_TOO_LARGE = 413
 NOTHING_CHANGED = "No service was changed."
 
 
@@ -40,7 +38,7 @@ def releases_read(stack: str) -> Read[list[api.Release]]:
 
 
 def with_cluster_settings(client: Client, options: DeployOptions, reporter: Reporter) -> DeployOptions:
-    """Return `options` with the cluster's release policy unless they have one, and with `has_releases`."""
+    """Return `options` with the cluster's release policy, unless they have one."""
     try:
         cluster = client.get("/swarm")
     except ApiError:
@@ -48,51 +46,20 @@ def with_cluster_settings(client: Client, options: DeployOptions, reporter: Repo
             raise  # a worker responds with the same status as a manager without a leader
         cluster = across_restarts(lambda: client.get("/swarm"), NOTHING_CHANGED, reporter.warn)
     policy = options.policy or cluster["Spec"].get("ReleasePolicy", SWARM)
-    level = cluster.get("FeatureLevel", 0)
-    options = options._replace(
-        policy=policy,
-        has_releases=level >= LEVEL_0_4,
-        stores_origin=level >= LEVEL_0_5,
-        stores_inputs=level >= LEVEL_0_6,
-        stores_digests=level >= LEVEL_0_7,
-        has_restarts=level >= LEVEL_0_5,
-        has_watch=level >= LEVEL_0_5,
-        compresses=level >= LEVEL_0_7,
-        has_plans=policy == SAFE and level >= LEVEL_0_6,
-        leader_chooses_order=policy == SAFE and level >= LEVEL_0_7,
-    )
-    if policy == SAFE:
-        require_releases(options, "the release policy safe")
-    if options.ttl:
-        require_releases(options, "--ttl")
-    if options.accept_errors and level < LEVEL_0_6:
-        raise OperationFailed("--accept-errors needs version 0.6.0: update pyswarm on all managers")
-    if options.strict and level < LEVEL_0_7:
-        raise OperationFailed("--strict needs version 0.7.0: update pyswarm on all managers")
     if options.strict and policy != SAFE:
         raise OperationFailed("--strict needs the watch of the release policy safe: add --release-policy=safe")
-    return options
+    return options._replace(policy=policy)
 
 
-def variables_for(
-    client: Client, stack: str, options: DeployOptions, reporter: Reporter, intent: str
-) -> dict[str, str]:
+def variables_for(client: Client, stack: str, reporter: Reporter, intent: str) -> dict[str, str]:
     """Return the stored variables with which the stack is deployed, and name those that have changed."""
-    if not options.stores_inputs:
-        return {}
     environment = across_restarts(lambda: environment_of(client, stack, intent), NOTHING_CHANGED, reporter.warn)
     if text := undeployed_text(environment):
         reporter.warn(f"note: {text}")
     return environment["Variables"]
 
 
-def require_releases(options: DeployOptions, what: str) -> None:
-    """Raise OperationFailed if the cluster has no releases. `what` is the command or setting that needs them."""
-    if not options.has_releases:
-        raise OperationFailed(f"{what} needs releases, which this cluster lacks: update pyswarm on all managers")
-
-
-def try_release(
+def send_release(
     client: Client,
     desired: DesiredStack,
     headers: Mapping[str, Headers],
@@ -100,27 +67,12 @@ def try_release(
     reporter: Reporter,
     is_dry_run: bool = False,
     intent: str = "dry-run",
-) -> api.ReleaseResult | None:
-    """Send the release, and return the response; None if the stack is too large for a release."""
+) -> api.ReleaseResult:
+    """Send the release, and return the response."""
     request = _release_of(desired, headers, options)
     if not is_dry_run:
-        request |= _source_of(desired.source.folder, options)
-    try:
-        return submit(client, desired.name, "releases", request, reporter, is_dry_run, intent, options.compresses)
-    except ApiError as error:
-        if error.status != _TOO_LARGE:
-            raise
-        if options.ttl is not None:
-            raise OperationFailed(f"--ttl needs a release, but {error.reason}") from None
-        if options.strict:
-            raise OperationFailed(f"--strict needs a release, but {error.reason}") from None
-        reporter.warn_once(
-            f"WARNING: {error.reason}\n"
-            "`stack deploy` changes the services one by one instead. "
-            "Updates do not wait for migrations, no requests are watched, and only --rollback-on-failure undoes a "
-            "failure."
-        )
-        return None
+        request |= _source_of(desired.source.folder)
+    return submit(client, desired.name, "releases", request, reporter, is_dry_run, intent)
 
 
 def dry_run_read(desired: DesiredStack, headers: Mapping[str, Headers], options: DeployOptions) -> Read[object]:
@@ -156,20 +108,16 @@ def _release_of(desired: DesiredStack, headers: Mapping[str, Headers], options: 
         "KeepPaused": [spec["Name"] for spec in paused],
         **settings_of(options),
     }
-    if options.has_plans:
+    if options.is_safe:
         request["MayStopFirst"] = without_order(desired.source, desired.name)
-    if options.stores_inputs:
-        digests = digests_of(desired.source.stored) if options.stores_digests and not options.services else {}
-        request["Inputs"] = {**desired.source.inputs, **omit_zero(VariableDigests=digests)}
+    digests = {} if options.services else digests_of(desired.source.stored)
+    request["Inputs"] = {**desired.source.inputs, **omit_zero(VariableDigests=digests)}
     return request
 
 
-def _source_of(folder: Path, options: DeployOptions) -> Mapping[str, object]:
+def _source_of(folder: Path) -> Mapping[str, object]:
     """Return the fields that record from where a release comes. This runs Git several times."""
-    fields = dict(commit_in(folder))
-    if options.stores_origin:
-        fields |= {"Origin": origin_of(folder), "CommitTime": commit_time_in(folder)}
-    return fields
+    return {**commit_in(folder), "Origin": origin_of(folder), "CommitTime": commit_time_in(folder)}
 
 
 def settings_of(options: DeployOptions) -> Mapping[str, object]:
@@ -192,7 +140,6 @@ def submit(
     reporter: Reporter,
     is_dry_run: bool = False,
     intent: str = "dry-run",
-    compresses: bool = False,
 ) -> api.ReleaseResult:
     """Send the request to the stack's `call`, and return the response. Repeat it across restarts of managers.
 
@@ -200,14 +147,13 @@ def submit(
     run in the audit trail.
     """
     path = ApiPath[api.ReleaseResult](path_of(stack, call))
-    headers = COMPRESSED if compresses else None
     if is_dry_run:  # `plan` has its own notes in place of the warnings
-        read = _dry_run(path, request, intent)._replace(headers=headers)
+        read = _dry_run(path, request, intent)._replace(headers=COMPRESSED)
         return across_restarts(lambda: client.ask(read), NOTHING_CHANGED, reporter.warn)
     request = {**request, "RequestID": secrets.token_hex(16)}
     advice = f"`pyswarm stack releases {stack}` shows whether the release was stored."
     response = across_restarts(
-        lambda: client.post(path, request, headers=headers, effect=Effect.GUARDED_CHANGE), advice, reporter.warn
+        lambda: client.post(path, request, headers=COMPRESSED, effect=Effect.GUARDED_CHANGE), advice, reporter.warn
     )
     for warning in response.get("Warnings") or ():
         reporter.warn_once(warning)

@@ -7,7 +7,7 @@ from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.release_waiting import ReleaseWait
 from pyswarm.client.deployment.releases import settings_of, submit
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.deployment.side_effects import announce, new_plans, running_tasks, warn_of_data
+from pyswarm.client.deployment.side_effects import announce, new_plans, warn_of_data
 from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.client.lookups import services_by_name, specs_of
 from pyswarm.client.project_files.deployed import mounts_of
@@ -18,11 +18,6 @@ from pyswarm.common import api
 
 def restart_stack(client: Client, stack: str, names: Sequence[str], options: DeployOptions, reporter: Reporter) -> None:
     """Replace the tasks of the services `names`, or of all that run. Raise OperationFailed if they do not come up."""
-    if not options.has_restarts:
-        raise OperationFailed(
-            "this cluster is too old for restarts: run `pyswarm node upgrade`, or use `pyswarm service update --force "
-            "SERVICE`"
-        )
     request = {"Restart": True, "Restarted": names, **settings_of(options)}
     try:
         tried = submit(client, stack, "releases", request, reporter, is_dry_run=True, intent="deploy")
@@ -33,9 +28,9 @@ def restart_stack(client: Client, stack: str, names: Sequence[str], options: Dep
     restarted = {item["Name"] for item in changed_services(tried["Release"])}
     replaced = [spec for name, spec in specs.items() if name in restarted]
     plans = new_plans(tried, options)
-    unannounced = announce(specs, replaced, running_tasks(client, stack, before), tried, options, reporter)
+    unannounced = announce(specs, replaced, tried, options, reporter)
     warn_of_data(client, replaced, plans, unannounced, reporter)
-    for warning in () if options.has_plans else _lost_volumes(replaced):
+    for warning in () if options.is_safe else _lost_volumes(replaced):
         reporter.warn(warning)
     release = submit(client, stack, "releases", request, reporter)["Release"]
     for line in (heading(release), *plan_lines(release)):

@@ -5,14 +5,12 @@ from collections.abc import Iterator, Mapping
 from core.settings.hazards import HazardCode
 from core.settings.releases import Action, Outcome, State
 from pyswarm.client.connection import ApiPath, Client
-from pyswarm.client.deployment.direct.history import read_record
-from pyswarm.client.deployment.direct.rollback import restored_lines, roll_back_directly
 from pyswarm.client.deployment.options import DeployOptions
+from pyswarm.client.deployment.plan import lines_for
 from pyswarm.client.deployment.release_waiting import ReleaseFailed, ReleaseWait
 from pyswarm.client.deployment.releases import (
     NOTHING_CHANGED,
     path_of,
-    require_releases,
     settings_of,
     submit,
 )
@@ -20,7 +18,6 @@ from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.side_effects import (
     announce,
     new_plans,
-    running_tasks,
     warn_of_moves,
 )
 from pyswarm.client.deployment.stack_images import image_of, registry_headers
@@ -30,8 +27,10 @@ from pyswarm.client.lookups import network_names, services_by_name, specs_of
 from pyswarm.client.retry import across_restarts
 from pyswarm.client.texts.plans import plan_lines
 from pyswarm.client.texts.releases import changed_services, ending, heading
+from pyswarm.client.workloads import with_kept_count
 from pyswarm.common import api
 from pyswarm.common.batch import REGISTRY_AUTH
+from pyswarm.common.spec_changes import changes, other_versions
 
 
 def roll_back_stack(
@@ -47,27 +46,19 @@ def roll_back_stack(
 
     Raise OperationFailed if this state is not stored, or if the services do not come up.
     """
-    if number is not None:
-        require_releases(options, "a rollback to a numbered release")
 
-    def read() -> tuple[object, dict[str, api.Service], dict[str, str]]:
-        return read_record(client, stack), services_by_name(client, stack), network_names(client)
+    def read() -> tuple[dict[str, api.Service], dict[str, str]]:
+        return services_by_name(client, stack), network_names(client)
 
-    record, before, networks = across_restarts(read, NOTHING_CHANGED, reporter.warn)
-    # Each release deletes the record of a direct deployment. So if there is one, it is newer than all releases.
-    if number is None and (record or not options.has_releases):
-        roll_back_directly(
-            client, stack, reporter, options.with_registry_auth, options.wait, options.timeout, show_values
-        )
-        return
+    before, networks = across_restarts(read, NOTHING_CHANGED, reporter.warn)
     request = {"To": number, "RunJobs": run_jobs, **settings_of(options)}
     try:
         tried = submit(client, stack, "rollback", request, reporter, is_dry_run=True, intent="rollback")
         entries = changed_services(tried.get("Release"))
     except ApiError as error:
         raise OperationFailed(error.reason) from None
-    across_restarts(lambda: _check(client, stack, tried, before, options, reporter), NOTHING_CHANGED, reporter.warn)
-    warn_of_moves(specs_of(before), _specs_after(entries, before), networks, tried, options, reporter)
+    across_restarts(lambda: _check(client, tried, before, options, reporter), NOTHING_CHANGED, reporter.warn)
+    warn_of_moves(tried, reporter)
     if options.with_registry_auth:
         request["RegistryAuth"] = {
             item["Name"]: registry_headers(client, image_of(item["Spec"]), True, reporter)[REGISTRY_AUTH]
@@ -88,7 +79,6 @@ def roll_back_stack(
 
 def _check(
     client: Client,
-    stack: str,
     tried: api.ReleaseResult,
     before: Mapping[str, api.Service],
     options: DeployOptions,
@@ -104,7 +94,7 @@ def _check(
     specs = _specs_after(entries, before)
     named = {hazard["Service"] for hazard in hazards if hazard["Code"] == HazardCode.RESTARTED}
     others = [spec for name, spec in specs.items() if name in plans and name not in named]
-    announce(specs, others, running_tasks(client, stack, before), tried, options, reporter)
+    announce(specs, others, tried, options, reporter)
 
 
 def _specs_after(entries: list[api.ReleasedService], before: Mapping[str, api.Service]) -> dict[str, api.ServiceSpec]:
@@ -126,13 +116,27 @@ def _changes(
     kept = {name: spec for name, spec in specs.items() if name not in removed}
     for item in entries:
         if item["Name"] in kept:
-            yield "\n".join(restored_lines(kept[item["Name"]], item["Spec"], kept, networks, show_values))
+            yield "\n".join(_restored_lines(kept[item["Name"]], item["Spec"], kept, networks, show_values))
     yield from (f"Creating service {item['Name']}" for item in entries if item["Action"] == Action.CREATE)
+
+
+def _restored_lines(
+    current: api.ServiceSpec,
+    spec: api.ServiceSpec,
+    specs: Mapping[str, api.ServiceSpec],
+    networks: Mapping[str, str],
+    show_values: bool,
+) -> Iterator[str]:
+    """Yield the lines that describe how the service changes. `specs` has the services that stay in the stack."""
+    name, spec = spec["Name"], with_kept_count(spec, current)
+    previous = [f"{noun} {item}: previous data" for noun, item in other_versions(current, spec)]
+    yield from list(lines_for(current, spec, specs, changes(current, spec, networks), previous, show_values)) or [
+        f"~ service {name}: restarts no task"
+    ]
 
 
 def cancel_release(client: Client, stack: str, options: DeployOptions, reporter: Reporter) -> None:
     """End the stack's running release, and revert it. Raise ReleaseFailed if the wait shows that the revert fails."""
-    require_releases(options, "stack cancel")
     check_change(client, {"CancelledStack": stack}, reporter.warn_once)
     release = client.post(ApiPath[api.Release](path_of(stack, "cancel")))
     reporter.info(f"Cancelling release {release['Number']} of {stack}")

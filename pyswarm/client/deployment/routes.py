@@ -1,11 +1,10 @@
-"""Checks the routes of a whole stack before a deployment or rollback changes anything."""
+"""Checks the routes of a whole stack before a deployment changes anything."""
 
 from collections.abc import Iterable, Sequence
 
 from core.settings.routes import route_fields, valid_routes
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.errors import unless_not_found
 from pyswarm.client.reads import Read
 from pyswarm.common import api
 
@@ -15,14 +14,14 @@ def has_routes(specs: Iterable[api.ServiceSpec]) -> bool:
 
 
 def check_routes(
-    client: Client, specs: Sequence[api.ServiceSpec], removed: Sequence[str], secrets: Sequence[api.SecretSpec] = ()
+    client: Client, specs: Sequence[api.ServiceSpec], removed: Sequence[str], secrets: Sequence[api.SecretSpec]
 ) -> None:
     """Raise ApiError if the cluster would refuse a route after it has stored `specs` and `secrets`.
 
     `removed` has the names of the services that the change removes.
     """
     for read in route_reads(specs, removed, secrets):
-        unless_not_found(client.ask, read)  # `check_known_fields` refuses earlier daemons
+        client.ask(read)
 
 
 def route_reads(

@@ -5,7 +5,7 @@ them: the leader chooses it from what the files state.
 """
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from copy import deepcopy
 
 from core.clock import SECOND
@@ -22,26 +22,21 @@ from pyswarm.client.stopping import is_job
 from pyswarm.client.workloads import main_of
 from pyswarm.common import api
 
-START_FIRST = "start-first"
+_START_FIRST = "start-first"
 _MONITOR = 20 * SECOND
 _START_PERIOD = "5m"
 _MAX_PORTS = 100
 _EXPOSED = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?(?:/tcp)?", re.IGNORECASE)
 
 
-def with_safe_defaults(
-    services: Sequence[api.ServiceSpec], stack: Stack, *, can_end_streams: bool = False
-) -> list[api.ServiceSpec]:
-    """Return copies of the specs with the defaults for what the files leave out. Both have the same order.
-
-    `can_end_streams` is whether the cluster knows the label `END_STREAMS`.
-    """
+def with_safe_defaults(services: Sequence[api.ServiceSpec], stack: Stack) -> list[api.ServiceSpec]:
+    """Return copies of the specs with the defaults for what the files leave out. Both have the same order."""
     specs = [deepcopy(service) for service in services]
     lasting = _lasting(specs, stack)
     _share_volumes_of_one_program(lasting)
     for spec, table in lasting:
         spec["Labels"].setdefault(ready.START_PERIOD, _START_PERIOD)
-        if can_end_streams and valid_routes(spec["Labels"]) and updates.DRAIN_TIMEOUT not in spec["Labels"]:
+        if valid_routes(spec["Labels"]) and updates.DRAIN_TIMEOUT not in spec["Labels"]:
             spec["Labels"].setdefault(updates.END_STREAMS, "true")
         if main_of(spec):
             continue  # a sidecar is updated with its main service
@@ -54,9 +49,9 @@ def with_safe_defaults(
 
 def stated_updates(services: Sequence[api.ServiceSpec], stack: Stack) -> dict[str, api.StatedUpdate]:
     """Return what the files state, by the names of the services that get a default order."""
-    specs = {spec["Name"]: spec for spec in services}
+    needed = _with_dependents(services)
     return {
-        spec["Name"]: _stated(table, has_dependents(spec["Name"], specs))
+        spec["Name"]: _stated(table, spec["Name"] in needed)
         for spec, table in _lasting(services, stack)
         if not main_of(spec)
     }
@@ -65,17 +60,17 @@ def stated_updates(services: Sequence[api.ServiceSpec], stack: Stack) -> dict[st
 def with_chosen_order(spec: api.ServiceSpec, chosen: api.ServiceSpec) -> api.ServiceSpec:
     """Return a copy of the spec with what the leader has added to it in `chosen`."""
     spec = deepcopy(spec)
-    if (chosen.get("UpdateConfig") or {}).get("Order") == START_FIRST:
-        start_first(spec)
+    if (chosen.get("UpdateConfig") or {}).get("Order") == _START_FIRST:
+        _start_first(spec)
     for label in chosen["Labels"].keys() & {updates.SWITCH, updates.DRAIN_TIMEOUT}:
         spec["Labels"].setdefault(label, chosen["Labels"][label])
     return spec
 
 
-def start_first(spec: api.ServiceSpec) -> None:
+def _start_first(spec: api.ServiceSpec) -> None:
     """Give the updates and rollbacks of the spec the order start-first, unless they have one."""
-    spec["UpdateConfig"].setdefault("Order", START_FIRST)
-    spec.setdefault("RollbackConfig", {"Parallelism": 1}).setdefault("Order", START_FIRST)
+    spec["UpdateConfig"].setdefault("Order", _START_FIRST)
+    spec.setdefault("RollbackConfig", {"Parallelism": 1}).setdefault("Order", _START_FIRST)
 
 
 def without_order(stack: Stack, name: str) -> list[str]:
@@ -84,10 +79,11 @@ def without_order(stack: Stack, name: str) -> list[str]:
     return [name for name, update in stated.items() if not (update["Order"] or update["RollbackOrder"])]
 
 
-def has_dependents(name: str, specs: Mapping[str, api.ServiceSpec]) -> bool:
-    """Return whether a service outside its group names the service in `depends_on`."""
-    others = [spec for spec in specs.values() if main_of(spec) != name]
-    return any(item["Service"] == name for spec in others for item in spec.get("DependsOn") or ())
+def _with_dependents(services: Sequence[api.ServiceSpec]) -> set[str]:
+    """Return the services that a service outside their group names in `depends_on`."""
+    return {
+        item["Service"] for spec in services for item in spec.get("DependsOn") or () if item["Service"] != main_of(spec)
+    }
 
 
 def _stated(table: Table, has_dependents: bool = False) -> api.StatedUpdate:
@@ -119,14 +115,14 @@ def _share_volumes_of_one_program(services: Sequence[tuple[api.ServiceSpec, Tabl
     writers: dict[str, dict[str, api.ServiceSpec]] = {}
     for spec, _ in services:
         for mount in named_volumes(spec):
-            if not mount.get("ReadOnly") and volume_labels(mount):  # an external volume has no labels
+            if not mount.get("ReadOnly") and _volume_labels(mount):  # an external volume has no labels
                 writers.setdefault(mount["Source"], {})[spec["Name"]] = spec
     for volume, specs in writers.items():
         programs = [builds[_image(spec)] for spec in specs.values() if _image(spec) in builds]
         if all(map(_is_single, specs.values())) and any(programs.count(build) > 1 for build in programs):
             for mount in (mount for spec in specs.values() for mount in named_volumes(spec)):
                 if mount["Source"] == volume:
-                    volume_labels(mount).setdefault(SHARING, Sharing.ALL.value)
+                    _volume_labels(mount).setdefault(SHARING, Sharing.ALL.value)
 
 
 def _ports(spec: api.ServiceSpec, table: Table) -> list[int]:
@@ -152,5 +148,5 @@ def _run_options(spec: api.ServiceSpec) -> api.RunOptions:
     return spec["TaskTemplate"]["ContainerSpec"].get("RunOptions") or {}
 
 
-def volume_labels(mount: api.Mount) -> api.Labels:
+def _volume_labels(mount: api.Mount) -> api.Labels:
     return (mount.get("VolumeOptions") or {}).get("Labels") or {}

@@ -1,77 +1,28 @@
-"""The API calls that check and update services, including the fields that only pyswarm has."""
+"""The API calls that check, create and update services."""
 
 import secrets
 from collections.abc import Mapping, Sequence
 
-from core.errors import FailedPrecondition, UnknownOutcome
-from core.levels import COMPLETE_SPEC_HEADER, LEVEL_0_3, REQUEST_KEY_HEADER
-from core.settings import routes
+from core.errors import UnknownOutcome
+from core.levels import COMPLETE_SPEC_HEADER, REQUEST_KEY_HEADER
 from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.errors import ApiError
 from pyswarm.client.failover import Effect
 from pyswarm.client.hazards import check_change
-from pyswarm.client.inputs.families import WORKLOADS
 from pyswarm.client.reads import Read
 from pyswarm.common import api
 from pyswarm.common.json_objects import content_of
 
-_NEWER_FIELDS = {
-    "TaskTemplate.ContainerSpec.Mounts.BindOptions.SELinux": LEVEL_0_3,
-    "TaskTemplate.ContainerSpec.Mounts.Files": LEVEL_0_3,
-    "TaskTemplate.ContainerSpec.Mounts.ProjectPath": LEVEL_0_3,
-    "TaskTemplate.ContainerSpec.RunOptions": LEVEL_0_3,
-    "TaskTemplate.Networks.IPv4Address": LEVEL_0_3,
-}
-"""The first feature level (core.levels) whose daemons know each field. Earlier daemons would ignore it."""
-
-
-def check_known_fields(client: Client, spec: api.ServiceSpec) -> None:
-    """Raise FailedPrecondition if the daemon would ignore a field of the spec."""
-    addresses = _values(spec, ("EndpointSpec", "Ports", "HostIP"))
-    if addresses and client.feature_level() < LEVEL_0_3:
-        raise FailedPrecondition(
-            f"service {spec['Name']} has a port on {addresses[0]}, but the daemon at {client.host} runs a version of "
-            "pyswarm that would open it on all addresses: update and restart the daemon"
-        )
-    route = max(routes.valid_routes(spec.get("Labels") or {}), key=routes.level_for, default=None)
-    if route and client.feature_level() < routes.level_for(route):
-        raise FailedPrecondition(
-            f"service {spec['Name']} has {routes.described(route)}, but the daemon at {client.host} runs a version of "
-            "pyswarm that would ignore it: update and restart the daemon"
-        )
-    for family in WORKLOADS:
-        if family.first_label in (spec.get("Labels") or {}) and client.feature_level() < family.since:
-            raise FailedPrecondition(
-                f"service {spec['Name']} has the label {family.first_label}, but the daemon at {client.host} "
-                "runs a version of pyswarm that would ignore it: update and restart the daemon"
-            )
-    for path, level in _NEWER_FIELDS.items():
-        if _values(spec, path.split(".")) and client.feature_level() < level:
-            raise FailedPrecondition(
-                f"service {spec['Name']} has the setting {path}, but the daemon at {client.host} runs a version of "
-                "pyswarm that would ignore it: update and restart the daemon"
-            )
-
-
-def _values(value: object, keys: Sequence[str]) -> list[object]:
-    """Return the values that are set at the path `keys`. The path can lead through lists."""
-    if not value or not keys:
-        return [value] if value else []
-    if isinstance(value, list):
-        return [found for item in value for found in _values(item, keys)]
-    return _values(value.get(keys[0]), keys[1:]) if isinstance(value, dict) else []
-
 
 def check_services(client: Client, specs: Sequence[api.ServiceSpec], reporter: Reporter) -> None:
     """Let a manager check the specs, and report its warnings. Raises InvalidArgument for an invalid spec."""
-    response = client.ask(check_read(specs))
-    for warning in (response or {}).get("Warnings") or ():
+    for warning in client.ask(check_read(specs)).get("Warnings") or ():
         reporter.warn_once(f"WARNING: {warning}")
 
 
-def check_read(specs: Sequence[api.ServiceSpec]) -> Read[api.Warnings | None]:
-    """Return the request that checks the specs. Daemons of earlier versions respond without a body."""
+def check_read(specs: Sequence[api.ServiceSpec]) -> Read[api.Warnings]:
+    """Return the request that checks the specs."""
     return Read("/pyswarm/services/check", body=specs)
 
 
@@ -85,10 +36,7 @@ def check_update(
 
 
 def send_creation(client: Client, spec: api.ServiceSpec, headers: Mapping[str, str]) -> api.Created:
-    """Create a service. After a lost response, the request's key lets the daemon return the same service.
-
-    Daemons up to 0.4.0 ignore the key, and refuse the repetition because the name is in use.
-    """
+    """Create a service. After a lost response, the request's key lets the daemon return the same service."""
     headers = {**headers, REQUEST_KEY_HEADER: secrets.token_hex(16)}
     return client.post(ApiPath[api.Created]("/services/create"), spec, headers=headers, effect=Effect.GUARDED_CHANGE)
 
@@ -106,7 +54,6 @@ def send_update(
     if a response was lost, and the service's spec does not show that the update was made.
     """
     query = {"version": current["Version"]["Index"], **({"rollback": "previous"} if rollback else {})}
-    check_known_fields(client, current["Spec"])
     headers = {**(headers or {}), COMPLETE_SPEC_HEADER: "1"}
     path = ApiPath[api.Warnings | None](f"/services/{current['ID']}/update")
     try:

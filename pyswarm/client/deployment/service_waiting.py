@@ -153,7 +153,7 @@ def wait_until_done(
 
 
 def read_findings(client: Client, service: str) -> list[api.Finding]:
-    """Return the findings about a service; none if it was removed, or if the daemon has an earlier version."""
+    """Return the findings about a service; none if it was removed."""
     return findings_of(unless_not_found(client.ask, findings_read(service)))
 
 

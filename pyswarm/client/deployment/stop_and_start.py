@@ -5,17 +5,15 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 from core.clock import SECOND
-from core.levels import LEVEL_0_6
 from core.units import format_duration
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.explanations import ttl_notes
 from pyswarm.client.deployment.options import DeployOptions
-from pyswarm.client.deployment.outcome import await_outcome
+from pyswarm.client.deployment.outcome import await_outcome, conclude
 from pyswarm.client.deployment.releases import NOTHING_CHANGED, path_of
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.service_waiting import report_schedules
 from pyswarm.client.deployment.statuses import with_statuses
-from pyswarm.client.deployment.waiting import conclude
 from pyswarm.client.errors import OperationFailed
 from pyswarm.client.failover import Effect
 from pyswarm.client.hazards import check_change
@@ -28,8 +26,7 @@ from pyswarm.common import api
 
 def stop_stack(client: Client, stack: str, names: Sequence[str], options: DeployOptions, reporter: Reporter) -> None:
     """Stop the services `names`, or all. Raise OperationFailed if their tasks do not end within the timeout."""
-    _require_level(client, reporter)
-    services = services_by_name(client, stack)
+    services = across_restarts(lambda: services_by_name(client, stack), NOTHING_CHANGED, reporter.warn)
     check_change(client, {"Stopped": list(names or services)}, reporter.warn_once)
     stopped = sorted(services.keys() & (names or services))
     if with_volumes := ", ".join(name for name in stopped if _has_volume(services[name])):
@@ -45,7 +42,6 @@ def stop_stack(client: Client, stack: str, names: Sequence[str], options: Deploy
 
 def start_stack(client: Client, stack: str, names: Sequence[str], options: DeployOptions, reporter: Reporter) -> None:
     """Start the services `names` with their dependencies, or all. Raise OperationFailed if they do not come up."""
-    _require_level(client, reporter)
     before = _stop_phases(client, stack, reporter)
     _send(client, stack, "start", names, reporter)
     started = sorted(before.keys() - _stop_phases(client, stack, reporter).keys())
@@ -65,15 +61,6 @@ def start_stack(client: Client, stack: str, names: Sequence[str], options: Deplo
 def _has_volume(service: api.Service) -> bool:
     mounts = service["Spec"]["TaskTemplate"]["ContainerSpec"].get("Mounts") or ()
     return any(mount["Type"] == "volume" for mount in mounts)
-
-
-def _require_level(client: Client, reporter: Reporter) -> None:
-    cluster = across_restarts(lambda: client.get("/swarm"), NOTHING_CHANGED, reporter.warn)
-    if cluster.get("FeatureLevel", 0) < LEVEL_0_6:
-        raise OperationFailed(
-            "`stop` and `start` need version 0.6.0 on all managers: run `pyswarm node upgrade`, or use `pyswarm "
-            "service scale`"
-        )
 
 
 def _send(client: Client, stack: str, call: str, names: Sequence[str], reporter: Reporter) -> None:

@@ -1,4 +1,4 @@
-"""Creates the networks, secrets and configs of a stack, without a release."""
+"""Creates the networks, secrets and configs that `stack run` needs."""
 
 from collections.abc import Sequence
 

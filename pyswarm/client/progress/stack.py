@@ -3,7 +3,7 @@
 A service counts as failed if it needs the user's help to reach its goal.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from pyswarm.client.progress.convergence import Convergence
@@ -38,9 +38,6 @@ class ServiceProgress:
     """The text of the last line."""
     verification: Verification = field(default_factory=lambda: Verification(list), init=False)
     """The caller replaces it with one that reads the service's findings."""
-    busy_at: float = field(default=0.0, init=False)
-    """When the service last had a canary or got bytes of an image, in seconds of a monotonic clock; 0 if never."""
-    _fetched_at: int = field(default=0, init=False)
     _wait: Convergence | JobProgress | None = field(default=None, init=False)
     _is_open: bool = field(default=False, init=False)
     """Whether the service is a one-shot that has not completed."""
@@ -60,10 +57,6 @@ class ServiceProgress:
             self.text = runs_later
             return Line(self.name, self.text)
         report = self._verified_report(service, status, now)
-        fetched_at = status.get("FetchedAt", 0)
-        if "Canary" in service or fetched_at > self._fetched_at:
-            self.busy_at = now
-        self._fetched_at = fetched_at
 
         obstacle = service.get("Blocked", "")
         if not obstacle and report.done:
@@ -144,22 +137,6 @@ def _waits_for_health_check(service: api.Service, status: api.ServiceStatus) -> 
     check = service["Spec"].get("TaskTemplate", {}).get("ContainerSpec", {}).get("Healthcheck")
     is_checked = check.get("Test") != ["NONE"] if check else False
     return is_checked and any(slot["State"] == "starting" for slot in status.get("Slots", ()))
-
-
-def report_of(
-    services: Sequence[ServiceProgress], found: Mapping[str, tuple[api.Service, api.ServiceStatus]], now: float
-) -> Report:
-    """Update the progress of all `services`, and return a report. `found` maps names to services and their statuses."""
-    lines = []
-    for progress in services:
-        if progress.name in found:
-            lines.append(progress.line(*found[progress.name], now))
-        else:
-            progress.error = "the service was removed"
-            progress.is_error_generic = False
-            lines.append(Line(progress.name, progress.error))
-    errors = [f"{progress.name}: {progress.error}" for progress in services if progress.error]
-    return Report(lines, done=all(progress.done for progress in services), error="\n".join(errors))
 
 
 def warnings_of(services: Sequence[ServiceProgress]) -> list[Line]:

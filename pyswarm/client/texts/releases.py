@@ -69,8 +69,6 @@ def progress_of(item: api.ReleasedService) -> str:
     """Return how far a release has come with one of its services."""
     count = f"{item.get('Running', 0)} out of {item.get('Desired', 0)}"
     tasks = f"{count} tasks"
-    if item.get("SecondWatch"):  # from version 0.5.0
-        return "watching again, because open connections stayed with the old tasks until these stopped"
     if item.get("Pools") == Pools.OLD:
         return "open connections still use the old tasks, until these stop"
     if item.get("Pools") == Pools.NEW:

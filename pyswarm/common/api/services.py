@@ -231,7 +231,6 @@ class ReleaseProgress(TypedDict, total=False):
     WaitsFor: list[str]
     Switched: bool
     Pools: str
-    SecondWatch: bool
     RepeatsPlan: bool
     """In the response that stores a release: whether the service's last successful update had the same plan."""
     Findings: list[Finding]

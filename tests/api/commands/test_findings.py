@@ -13,7 +13,8 @@ from core.model.status import NodeReport, ReportCode
 from pyswarm.cli.output.progress import Console
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment import outcome
-from pyswarm.client.deployment.waiting import wait_for_services
+from pyswarm.client.deployment.explanations import failure_reasons
+from pyswarm.client.deployment.statuses import with_statuses
 from pyswarm.client.errors import OperationFailed
 from pyswarm.client.progress.stack import ServiceProgress
 from pyswarm.dashboard.views.pages import read_page
@@ -149,10 +150,16 @@ async def test_failed_deployment_does_not_list_earlier_crashes_of_a_service_that
     (task,) = (task for task in world.cluster.tasks.values() if task.service_name == "shop_other")
     await world.cluster.write(lambda tx: world._end(tx, task, TaskState.FAILED, f"{EXIT} (9)"))
     client, services = Client(f"unix://{socket_path}"), [ServiceProgress(NAME), ServiceProgress("shop_other")]
-    with pytest.raises(OperationFailed, match="did not come up") as failure:
-        await asyncio.to_thread(wait_for_services, client, "shop", services, Console())
-    assert f"{EXIT} (9)" in failure.value.message
-    assert NAME not in failure.value.message
+
+    def reasons() -> str:
+        found = with_statuses(client, client.get("/services"))
+        for progress in services:
+            progress.line(*found[progress.name], now=0)
+        return "\n".join(failure_reasons(client, services))
+
+    text = await asyncio.to_thread(reasons)
+    assert f"{EXIT} (9)" in text
+    assert NAME not in text
 
 
 @pytest.mark.parametrize("command", ["ps", "inspect", "logs", "explain"])

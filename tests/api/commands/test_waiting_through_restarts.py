@@ -8,10 +8,10 @@ import pytest
 from pyswarm.cli.output.progress import Console
 from pyswarm.client import retry
 from pyswarm.client.connection import Client
+from pyswarm.client.deployment.options import DeployOptions
+from pyswarm.client.deployment.release_waiting import ReleaseWait
 from pyswarm.client.deployment.service_waiting import wait_until_converged
-from pyswarm.client.deployment.waiting import wait_for_services
 from pyswarm.client.errors import CannotConnect, OperationFailed
-from pyswarm.client.progress.stack import ServiceProgress
 from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.servers.api_server import serve
 
@@ -66,6 +66,8 @@ async def test_failed_deployment_gives_its_reasons_after_a_restart(cluster, pysw
     (tmp_path / "shop.yml").write_text(FILE % "node.hostname==none")
     await pyswarm(*DEPLOY, str(tmp_path / "shop.yml"), "--detach", "shop")
     client = Interrupted(socket_path)
+    release = await asyncio.to_thread(Client(client.host).get, "/pyswarm/stacks/shop/releases/1")
+    wait = ReleaseWait(client, "shop", {}, DeployOptions(wait=True, timeout=1), Console())
     with pytest.raises(OperationFailed, match="shop did not come up"):
-        await asyncio.to_thread(wait_for_services, client, "shop", [ServiceProgress("shop_web", None)], Console(), 1)
+        await asyncio.to_thread(wait.until_end, release)
     assert "/pyswarm/services/shop_web/explain" in client.seen

@@ -13,7 +13,6 @@ from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.memory.memory_cluster import START, MemoryCluster
 
 
-@pytest.mark.usefixtures("without_releases")
 async def test_deploy_names_the_service_and_the_reason_of_a_failed_update(
     pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path
 ):
@@ -35,12 +34,10 @@ async def test_deploy_names_the_service_and_the_reason_of_a_failed_update(
         await cluster.write(fail)
         assert await terminal.ended() == 1
         assert (
-            "\n        | sh: serve: not found\n        read the tasks' output: pyswarm service logs shop_web\n"
-            in terminal.text
+            "\n    | sh: serve: not found\n    read the tasks' output: pyswarm service logs shop_web\n" in terminal.text
         )
         assert terminal.text.count("sh: serve: not found") == 1
-        cause = f"due to failure or early termination of task {task.id}: task: non-zero exit (127)"
-        assert f"shop_web: service update paused: update paused {cause}" in terminal.text
+        assert "shop_web: task shop_web.1 on vm failed: task: non-zero exit (127)" in terminal.text
 
 
 async def test_port_of_another_service_is_refused_before_anything_is_created(

@@ -15,9 +15,8 @@ from pyswarm.client.connection import Client
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.rollback import roll_back_stack
 from pyswarm.client.errors import ApiError
-from tests.api.stacks.shop import Shop, large_services
-from tests.support.commands.pyswarm_cli import COMMAND, PyswarmCli
-from tests.support.memory.memory_cluster import MemoryCluster
+from tests.api.stacks.shop import Shop
+from tests.support.commands.pyswarm_cli import COMMAND
 from tests.support.memory.volume_agents import run_database
 from tests.support.waiting import eventually
 
@@ -245,7 +244,7 @@ async def test_rollback_happens_once_if_its_response_is_lost(shop: Shop, socket_
                 raise ApiError(503, "the leader has changed")
             return response
 
-    client, options = LosesResponse(f"unix://{socket_path}"), DeployOptions(has_releases=True)
+    client, options = LosesResponse(f"unix://{socket_path}"), DeployOptions()
     await asyncio.to_thread(roll_back_stack, client, "shop", options, Console())
     assert (lost, shop.image()) == (["/pyswarm/stacks/shop/rollback"], "app:1")
 
@@ -278,79 +277,6 @@ async def test_run_warns_while_a_migration_has_a_version_that_was_undone_for_the
     await release(5, error="task: non-zero exit (1)")
     assert "shop_migrate still has its image and settings of the failed release 5" in await warning()
     assert "WARNING" not in await warning("shop_web")
-
-
-async def test_stack_that_is_too_large_for_a_release_is_deployed_directly_with_a_warning(shop: Shop):
-    shop.file.write_text(json.dumps({"services": large_services()}))
-    done = await shop.pyswarm(*shop.command, "--detach")
-    assert "changes the services one by one" in done.stderr
-    assert len(shop.cluster.services) == 22
-
-
-def write_large_stack(shop: Shop, version: int) -> None:
-    shop.write(version, migrates=True)
-    shop.file.write_text(json.dumps({"services": json.loads(shop.file.read_text())["services"] | large_services()}))
-
-
-async def test_stack_that_is_too_large_for_a_release_names_its_migration_first_and_a_script_goes_on(shop: Shop):
-    write_large_stack(shop, 2)
-    for verb in ("plan", "deploy"):
-        done = await shop.pyswarm.run("stack", verb, *shop.command[2:], "--detach")
-        assert "! new versions can start before the end of shop_migrate" in done.stderr
-    assert (done.exit, shop.image()) == (0, "app:2")
-    assert "! new versions" not in (await shop.pyswarm(*shop.command, "--detach")).stderr
-    write_large_stack(shop, 3)
-    assert "! new versions" not in (await shop.pyswarm(*shop.command, "--detach", "shop_migrate")).stderr
-    assert (shop.image("migrate"), shop.image()) == ("app:3", "app:2")
-    undone = await shop.pyswarm("stack", "rollback", "--detach", "shop")
-    assert "! shop_migrate runs again in its earlier version" in undone.stderr
-
-
-@pytest.mark.parametrize(
-    ("flags", "keys", "code", "image"),
-    [((), b"\n", 1, "app:1"), ((), b"n\n", 0, "app:2"), (("--rollback-on-failure=false",), b"", 0, "app:2")],
-)
-async def test_person_is_asked_before_a_large_stack_migrates_without_an_order(shop: Shop, flags, keys, code, image):
-    write_large_stack(shop, 2)
-    async with shop.pyswarm.on_a_terminal(*shop.command, "--detach", *flags) as terminal:
-        if keys:
-            await terminal.shows("Cancel the deployment?")
-            assert len(shop.cluster.services) == 2
-            terminal.press(keys)
-        assert (await terminal.ended(), shop.image()) == (code, image)
-
-
-@pytest.mark.parametrize(("config_count", "limit"), [(0, "900KiB"), pytest.param(14, "16MiB", marks=pytest.mark.slow)])
-async def test_stack_that_is_too_large_for_a_release_does_not_migrate_without_its_backup(
-    shop: Shop, config_count: int, limit: str
-):
-    shop.file.with_name("large").write_text("x" * 950_000)
-    configs = {f"c{number}": {"file": "large"} for number in range(config_count)}
-    await run_database(shop.cluster, Mount(source="data", target="/data"))
-    await shop.pyswarm("volume", "update", "data", "--backup=nas", "--backup-on-migration=true")
-    shop.write(2, migrates=True, volumes=["data:/data:ro"], configs=list(configs))
-    services = json.loads(shop.file.read_text())["services"] | large_services()
-    shop.file.write_text(
-        json.dumps({"services": services, "volumes": {"data": {"external": True}}, "configs": configs})
-    )
-    for verb in ("plan", "deploy"):
-        refused = await shop.pyswarm.run("stack", verb, *shop.command[2:])
-        assert "cannot back up volume data before the migration: this needs a release" in refused.stderr
-        assert (refused.exit, limit in refused.stderr, len(shop.cluster.services)) == (1, True, 3)
-    await shop.pyswarm("volume", "update", "data", "--backup-on-migration=false")
-    assert "one by one" in (await shop.pyswarm(*shop.command, "--detach")).stderr
-
-
-@pytest.mark.usefixtures("without_releases")
-async def test_cluster_without_releases_refuses_their_commands_and_the_policy(
-    pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path
-):
-    shop = Shop(pyswarm, cluster, tmp_path)
-    assert (await shop.deploy(1, "--detach")).exit == 0
-    commands = [(*shop.command, "--release-policy=safe"), ("stack", "rollback", "shop", "1")]
-    for command in (*commands, ("stack", "releases", "shop"), ("stack", "cancel", "shop")):
-        refused = await pyswarm.run(*command)
-        assert (refused.exit, "update pyswarm on all managers" in refused.stderr) == (1, True)
 
 
 async def test_error_after_the_watch_is_not_preceded_by_a_success(shop: Shop):

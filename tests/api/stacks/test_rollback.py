@@ -1,7 +1,5 @@
 """`stack rollback` and `stack deploy --rollback-on-failure`."""
 
-import json
-import zlib
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from pathlib import Path
@@ -34,7 +32,6 @@ secrets: {word: {file: ./word.txt}}
 """
 WITHOUT_NODE = "  new: {image: busybox, deploy: {placement: {constraints: [node.labels.disk==ssd]}}}\n"
 
-RECORD = "shop.before-last-change"
 
 Deploy = Callable[..., Awaitable[Result]]
 
@@ -104,15 +101,15 @@ async def test_plan_shows_newer_data_that_a_service_does_not_use_after_a_rollbac
     )
 
 
-@pytest.mark.usefixtures("without_releases")
 async def test_failed_deployment_is_undone_and_does_not_change_the_next_rollback(
     pyswarm: PyswarmCli, cluster: MemoryCluster, deploy: Deploy
 ):
     broken = SECOND.replace("  new: {image: busybox, networks: [inner]}\n", WITHOUT_NODE)
     failed = await deploy(broken, "two", "--timeout=1s", "--rollback-on-failure")
     assert failed.exit == 1
-    assert "shop did not come up within 1s:\nshop_new: 1 of 1 task of shop_new waits for a node" in failed.stderr
-    assert "pyswarm node update --label-add disk=ssd vm" in failed.stderr
+    assert "shop did not come up within 1s:\nshop_new: " in failed.stderr
+    assert "1 of 1 task of shop_new waits for a node" in failed.stderr
+    assert "scheduling constraints not satisfied on 1 node" in failed.stderr
     assert not [*cluster.store.services(), *cluster.store.secrets(), *cluster.store.configs()]
 
     assert (await deploy(FIRST, "one", "--detach")).exit == 0
@@ -126,22 +123,6 @@ async def test_failed_deployment_is_undone_and_does_not_change_the_next_rollback
     shown = await pyswarm("stack", "rollback", "--detach", "shop")
     assert "shop_db" not in shown.stdout
     assert state(cluster.store) == before
-
-
-@pytest.mark.usefixtures("without_releases")
-async def test_interrupted_deploy_says_that_it_will_not_return_to_the_earlier_state(
-    pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path
-):
-    file = tmp_path / "shop.yml"
-    deploy = ("stack", "deploy", "--resolve-image=never", "--rollback-on-failure", "-c", str(file), "shop")
-    for number, advice in enumerate(("remove the stack: pyswarm stack rm shop", "pyswarm stack rollback shop")):
-        file.write_text(f"services:\n  web: {{image: 'nginx:{number}'}}\n{WITHOUT_NODE}")
-        async with pyswarm.on_a_terminal(*deploy) as terminal:
-            await terminal.shows("shop_new: ")
-            terminal.press(b"\x03")
-            assert await terminal.ended() == 0
-            await terminal.shows(f"{advice}\n")
-        assert "--rollback-on-failure no longer applies. If the services do not come up, " in terminal.text
 
 
 async def test_rollback_after_a_corrected_deployment_returns_to_the_state_before_the_failed_one(
@@ -162,7 +143,6 @@ async def test_rollback_after_a_corrected_deployment_returns_to_the_state_before
     assert state(cluster.store) == {**before, "shop_db": ("mariadb:latest", 3, b"")}
 
 
-@pytest.mark.usefixtures("without_releases")
 async def test_failed_rollback_is_completed_by_the_next_one(
     pyswarm: PyswarmCli, cluster: MemoryCluster, deploy: Deploy
 ):
@@ -174,7 +154,7 @@ async def test_failed_rollback_is_completed_by_the_next_one(
     await pyswarm("service", "create", "--detach", "--no-resolve-image", "--name=other", "-p=80:80", "busybox")
     failed = await pyswarm.run("stack", "rollback", "--detach", "shop")
     assert (failed.exit, "port '80' is already in use by service 'other'" in failed.stderr) == (1, True)
-    assert "shop_new" not in state(cluster.store)
+    assert "shop_new" in state(cluster.store)
 
     await pyswarm("service", "rm", "other")
     await pyswarm("node", "update", "--availability=drain", "vm")
@@ -187,21 +167,6 @@ async def test_failed_rollback_is_completed_by_the_next_one(
     assert state(cluster.store) == before
     await pyswarm("stack", "rollback", "--detach", "shop")
     assert state(cluster.store) == after
-
-
-@pytest.mark.usefixtures("without_releases")
-async def test_deploy_recommends_a_rollback_if_it_cannot_return_to_the_earlier_state(
-    pyswarm: PyswarmCli, cluster: MemoryCluster, deploy: Deploy
-):
-    assert (await deploy(FIRST, "one", "--detach")).exit == 0
-    before = state(cluster.store)
-    await pyswarm("node", "update", "--availability=drain", "vm")
-    failed = await deploy(SECOND, "one", "--timeout=1s", "--rollback-on-failure")
-    assert (failed.exit, failed.stderr.count("shop did not come up")) == (1, 2)
-    assert failed.stderr.endswith("return to the earlier state: pyswarm stack rollback shop\n")
-    await pyswarm("node", "update", "--availability=active", "vm")
-    await pyswarm("stack", "rollback", "--detach", "shop")
-    assert state(cluster.store) == before
 
 
 async def test_plan_says_that_an_unchanged_deployment_resumes_a_paused_update(
@@ -234,9 +199,8 @@ async def test_rollback_resumes_a_paused_rollback(pyswarm: PyswarmCli, cluster: 
     assert web.update_status is None or web.update_status.state is not UpdateState.ROLLBACK_PAUSED
 
 
-@pytest.mark.usefixtures("without_releases")
-async def test_deploy_changes_no_service_before_credentials_are_read_and_the_earlier_state_is_stored(
-    pyswarm: PyswarmCli, cluster: MemoryCluster, deploy: Deploy, socket_path: Path
+async def test_deploy_changes_no_service_before_credentials_are_read(
+    cluster: MemoryCluster, deploy: Deploy, socket_path: Path
 ):
     assert (await deploy(FIRST, "one", "--detach")).exit == 0
     before = state(cluster.store)
@@ -245,43 +209,6 @@ async def test_deploy_changes_no_service_before_credentials_are_read_and_the_ear
     refused = await deploy(SECOND, "two", "--detach", "--with-registry-auth")
     assert (refused.exit, "config.json cannot be read" in refused.stderr) == (1, True)
     assert state(cluster.store) == before
-
-    await pyswarm("config", "create", RECORD, "-", stdin="a config of the user")
-    refused = await deploy(SECOND, "two", "--detach")
-    assert (refused.exit, f"config {RECORD} already exists" in refused.stderr) == (1, True)
-    assert state(cluster.store) == before
-
-
-OWN = {"Name": "shop_x", "Labels": {STACK: "shop"}, "TaskTemplate": {"ContainerSpec": {"Image": "busybox"}}}
-
-
-@pytest.mark.parametrize(
-    ("name", "spec"),
-    [
-        ("shopping_x", OWN | {"Name": "shopping_x"}),
-        ("shop_x", OWN | {"Name": "blog_x"}),
-        ("shop_x", OWN | {"name": "blog_x"}),
-        ("shop_x", OWN | {"Labels": {STACK: "blog"}}),
-        ("shop_x", OWN | {"LABELS": {}}),
-        ("blog_x", None),
-    ],
-)
-async def test_rollback_refuses_a_record_with_a_service_outside_the_stack(
-    pyswarm: PyswarmCli, cluster: MemoryCluster, deploy: Deploy, tmp_path: Path, name: str, spec: object
-):
-    await deploy(FIRST, "one", "--detach")
-    record = tmp_path / "record"
-    record.write_bytes(zlib.compress(json.dumps({"specs": {"shop_old": None, name: spec}}).encode()))
-    await pyswarm("config", "create", f"--label={STACK}=shop", RECORD, str(record))
-    index = cluster.store.index
-    refused = await pyswarm.run("stack", "rollback", "--detach", "shop")
-    assert (refused.exit, cluster.store.index) == (1, index)
-    assert f"its service {name!r} is outside the stack" in refused.stderr
-
-    record.write_bytes(zlib.compress(json.dumps({"specs": {"shop_old": None, "shop_x": OWN}}).encode()))
-    await pyswarm("config", "update", RECORD, str(record))
-    await pyswarm("stack", "rollback", "--detach", "shop")
-    assert state(cluster.store).keys() == {"shop_web", "shop_db", "shop_x"}
 
 
 async def test_rollback_of_a_release_creates_no_service_outside_the_stack(

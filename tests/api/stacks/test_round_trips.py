@@ -1,5 +1,6 @@
 """Each request costs a far laptop a round trip."""
 
+import re
 import zlib
 from pathlib import Path
 
@@ -87,7 +88,7 @@ async def test_checks_of_a_stack_share_one_copy_of_each_spec(far, tmp_path):
 
 
 @pytest.mark.parametrize("command", ["plan", "deploy"])
-async def test_output_is_the_same_with_a_daemon_without_batches(far, pyswarm, tmp_path, monkeypatch, command):
+async def test_output_is_the_same_without_batches(far, pyswarm, tmp_path, monkeypatch, command):
     laptop, trips = far
     await pyswarm("stack", "deploy", "--detach", *write_stack(tmp_path, 2))
     stack = write_stack(tmp_path, 3, "second") if command == "plan" else write_stack(tmp_path, 2)
@@ -95,9 +96,9 @@ async def test_output_is_the_same_with_a_daemon_without_batches(far, pyswarm, tm
     assert batched.exit == (2 if command == "plan" else 0), batched.stderr
 
     trips.clear()
-    monkeypatch.setattr("pyswarm.daemon.api.handlers.system.LEVEL", 8)
+    monkeypatch.setattr("pyswarm.daemon.api.handlers.batch._READS", re.compile("refuses every read"))
     assert await laptop.run("stack", command, "--detach", *stack) == batched
-    assert BATCH not in calls_in(trips)
+    assert len(trips) > 2 * calls_in(trips).count(BATCH)
 
 
 async def test_each_request_fits_into_the_first_window_of_tcp(far, tmp_path):

@@ -6,25 +6,20 @@ import json
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
 
 import aiohttp
 import pytest
 
 from core.model import UpdateState, UpdateStatus
-from core.settings.labels import IMAGE
 from manager.state.store import Transaction
-from pyswarm.cli.output.progress import Console
 from pyswarm.client.compose.load import load
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.deploy import deploy_stack, prepare_deployment
 from pyswarm.client.deployment.desired import DesiredStack, desired_stack
-from pyswarm.client.deployment.direct.sending import send_services
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.plan import plan_stack
 from pyswarm.client.deployment.removal import remove_stack
 from pyswarm.client.deployment.rollback import roll_back_stack
-from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.daemon.node_api import InitRequest
 from tests.support.commands.docker_cli import Result
 from tests.support.commands.pyswarm_cli import PyswarmCli
@@ -147,39 +142,6 @@ async def test_repeated_deployment_sends_only_services_that_it_affects(
     assert await deploy() == ["shop_db", "shop_once"]
 
 
-async def test_deploy_succeeds_if_a_service_changes_at_the_same_time(cluster: MemoryCluster, socket_path: Path) -> None:
-    service = await cluster.run("web")
-    client = Client(f"unix://{socket_path}")
-    read = await asyncio.to_thread(client.get, "/services/web")
-    await cluster.write(lambda tx: tx.update(service))
-    wanted = {**read["Spec"], "Labels": {IMAGE: "busybox", "colour": "red"}}
-    await asyncio.to_thread(send_services, client, [wanted], {"web": read}, {"web": {}}, Console())
-    changed = cluster.store.service(service.id)
-    assert changed is not None
-    assert changed.spec.labels["colour"] == "red"
-
-
-async def test_job_runs_once_if_the_response_to_its_update_is_an_error(
-    cluster: MemoryCluster, socket_path: Path
-) -> None:
-    create = ("service", "create", "--detach", "--mode", "replicated-job", "--name", "web", "busybox")
-    await PyswarmCli(socket_path)(*create)
-
-    class LosesResponses(Client):
-        """Each change is made, but the response is an error."""
-
-        def post(self, *arguments: Any, **named: Any) -> Any:
-            super().post(*arguments, **named)
-            raise ApiError(503, "the leader has changed")
-
-    client = LosesResponses(f"unix://{socket_path}")
-    read = await asyncio.to_thread(client.get, "/services/web")
-    with pytest.raises(OperationFailed, match=r"failed to update service web: .*the leader has changed"):
-        await asyncio.to_thread(send_services, client, [read["Spec"]], {"web": read}, {"web": {}}, Console())
-    (service,) = cluster.store.services()
-    assert service.spec_version == 2
-
-
 async def test_published_port_moves_to_another_service_of_the_stack(
     cluster: MemoryCluster, socket_path: Path, tmp_path: Path
 ) -> None:
@@ -207,31 +169,6 @@ async def test_published_port_moves_to_another_service_of_the_stack(
     refused = await deploy(new="ports: ['80:80']", web="environment: {A: b}", proxy="ports: ['81:80']")
     assert "services shop_new and shop_proxy cannot exchange published ports in one step" in refused.stderr
     assert all(service.spec.task.container.env == () for service in cluster.store.services())
-
-
-async def test_service_is_sent_after_the_managers_have_released_its_port(
-    cluster: MemoryCluster, socket_path: Path
-) -> None:
-    calls = []
-
-    class HasSlowManagers(Client):
-        """The first read after the update shows that the port is not released yet."""
-
-        def get(self, path: str, *arguments: Any, **named: Any) -> Any:
-            calls.append("read")
-            found = super().get(path, *arguments, **named)
-            return {**found, "Endpoint": old["Endpoint"]} if calls.count("read") == 2 else found
-
-        def post(self, path: str, *arguments: Any, **named: Any) -> Any:
-            calls.append(path.rpartition("/")[2])
-            return super().post(path, *arguments, **named)
-
-    await PyswarmCli(socket_path)("service", "create", "--detach", "--publish", "80:80", "--name", "old", "busybox")
-    client = HasSlowManagers(f"unix://{socket_path}")
-    old = await asyncio.to_thread(client.get, "/services/old")
-    services = [{**old["Spec"], "Name": "new"}, {**old["Spec"], "EndpointSpec": {}}]
-    await asyncio.to_thread(send_services, client, services, {"old": old}, {"old": {}, "new": {}}, Console())
-    assert calls == ["read", "update", "read", "read", "create"]
 
 
 async def test_another_front_end_gets_all_messages_of_a_stacks_life(cluster: MemoryCluster, socket_path: Path) -> None:
@@ -262,7 +199,6 @@ async def test_another_front_end_gets_all_messages_of_a_stacks_life(cluster: Mem
         "Updating service shop_web",
         "~ service shop_web: restarts no task\n    Mode.Replicated.Replicas: 2 -> 1",
         "Removing service shop_web",
-        "Removing config shop.before-last-change",
         "Removing network shop_default",
     ]
     assert not list(cluster.store.services())

@@ -5,7 +5,6 @@ from dataclasses import replace
 
 import pytest
 
-from core.levels import LEVEL, LEVEL_0_6
 from core.model import Readiness, ReadyState, Release
 from tests.api.stacks.shop import outages
 from tests.support.commands.docker_cli import Result
@@ -67,11 +66,9 @@ async def test_change_of_the_policy_restarts_no_task(stack, cluster: MemoryClust
         assert (await stack("plan", text, policy=policy)).stdout == "No changes.\n"
 
 
-async def test_file_that_the_client_has_given_its_orders_is_unchanged_for_a_leader_that_chooses_them(stack, cluster):
+async def test_orders_that_the_leader_has_chosen_are_no_change(stack, cluster):
     text = SHOP.replace("%s", "1")
-    await cluster.write(lambda tx: tx.change(tx.cluster, level=LEVEL_0_6))
     await stack("deploy", text)
-    await cluster.write(lambda tx: tx.change(tx.cluster, level=LEVEL))
     assert (await stack("plan", text)).stdout == "No changes.\n"
     await stack("deploy", text)
     assert [release.number for release in cluster.store.all(Release)] == [1]
@@ -157,9 +154,7 @@ async def test_announcement_has_all_lines_that_avoid_the_outage(stack, cluster: 
         ),
     ],
 )
-@pytest.mark.parametrize("level", [LEVEL, LEVEL_0_6], ids=["by the leader", "by the client"])
-async def test_other_outages_are_announced(stack, cluster: MemoryCluster, level, old: str, new: str, announcement: str):
-    await cluster.write(lambda tx: tx.change(tx.cluster, level=level))
+async def test_other_outages_are_announced(stack, old: str, new: str, announcement: str):
     text = "services: {%s}\nnetworks: {back: {}}"
     assert (await stack("deploy", text % old)).exit == 0
     for command in ("plan", "deploy"):

@@ -4,8 +4,7 @@ import json
 
 import pytest
 
-from core.levels import LEVEL_0_5
-from core.model import Release, TaskState, TaskStatus
+from core.model import TaskState, TaskStatus
 from manager.scheduler.memory import MemoryUse
 from pyswarm.client.texts.plans import BOTH_RUN, plan_lines
 from tests.api.stacks.shop import outages
@@ -107,14 +106,6 @@ async def test_policy_swarm_prints_no_plan(stack):
     for command in ("plan", "deploy"):
         result = await stack(command, SHOP % (2, 2), policy="swarm")
         assert (methods(result), outages(result)) == ([], [])
-
-
-async def test_client_finds_the_outage_for_an_older_cluster(stack, cluster: MemoryCluster):
-    await cluster.write(lambda tx: tx.change(tx.cluster, level=LEVEL_0_5))
-    await stack("deploy", SHOP % (1, 1))
-    (line,) = outages(await stack("deploy", SHOP % (2, 2)))
-    assert line.startswith("! shop_db is down while it restarts: volume shop_data allows one writer")
-    assert not any(release.options.may_stop_first for release in cluster.store.all(Release))
 
 
 async def test_plan_covers_an_image_that_is_not_built_yet(stack, tmp_path):

@@ -1,14 +1,12 @@
 """What `--until-live` and `--strict` send, show and refuse."""
 
-import json
 from dataclasses import replace
 
 import pytest
 
-from core.levels import LEVEL_0_6
 from core.model import Release
 from core.model.requests import Evidence, Regression, RequestOutcome
-from tests.api.stacks.shop import LONG_WATCH, Shop, large_services
+from tests.api.stacks.shop import LONG_WATCH, Shop
 from tests.support.memory.memory_cluster import HOUR
 
 
@@ -63,17 +61,9 @@ async def test_flag_that_could_have_no_effect_is_refused(shop: Shop, flags: tupl
     assert (refused.exit > 0, error in refused.stderr, shop.image()) == (True, True, "app:1")
 
 
-async def test_strict_is_refused_by_older_managers(shop: Shop):
-    await shop.cluster.write(lambda tx: tx.update(replace(shop.cluster.cluster, level=LEVEL_0_6)))
-    refused = await shop.deploy(2, "--strict")
-    assert (refused.exit, "update pyswarm on all managers" in refused.stderr, shop.image()) == (1, True, "app:1")
-
-
 async def test_strict_is_refused_without_a_release_of_its_own(shop: Shop):
     await shop.deploy(2, "--detach", **LONG_WATCH)
     assert "already deploys these files, without --strict" in (await shop.deploy(2, "--strict", **LONG_WATCH)).stderr
-    shop.file.write_text(json.dumps({"services": large_services()}))
-    assert "--strict needs a release" in (await shop.pyswarm.run(*shop.command, "--strict")).stderr
 
 
 async def test_release_with_worse_paths_keeps_its_state_and_is_named(shop: Shop):

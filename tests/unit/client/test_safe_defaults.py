@@ -1,4 +1,4 @@
-"""The defaults of the release policy `safe`, with the orders that the client chooses for older managers."""
+"""The defaults of the release policy `safe`, with the orders that the leader chooses."""
 
 from pathlib import Path
 
@@ -7,12 +7,16 @@ import pytest
 from core.clock import SECOND
 from core.settings import ready, updates
 from core.settings.volumes import SHARING
+from manager.releases.plan.defaults import with_default_orders
+from manager.rules.update_order import exclusive_needs
 from pyswarm.client.compose.load import load
 from pyswarm.client.compose.services import service_body
-from pyswarm.client.deployment.older_managers import assumed_plan, with_default_orders
-from pyswarm.client.deployment.safe_defaults import stated_updates, with_safe_defaults
+from pyswarm.client.deployment.safe_defaults import stated_updates, with_chosen_order, with_safe_defaults
 from pyswarm.common import api
 from pyswarm.common.spec_changes import changes
+from pyswarm.daemon.wire.fields import Fields
+from pyswarm.daemon.wire.releases import read_wanted_service
+from pyswarm.daemon.wire.service import read_service_spec, show_service_spec
 
 SHOP = """
 services:
@@ -30,13 +34,16 @@ volumes: {media: {}, data: {}}
 """
 
 
-def specs_of(text: str, folder: Path, is_safe: bool = True, can_end_streams: bool = True) -> dict[str, api.ServiceSpec]:
+def specs_of(text: str, folder: Path, is_safe: bool = True) -> dict[str, api.ServiceSpec]:
     (folder / "compose.yaml").write_text(text)
     stack = load([str(folder / "compose.yaml")], {}, name="s")
     services = [service_body(stack, "s", key) for key in stack.services]
     if is_safe:
-        services = with_safe_defaults(services, stack, can_end_streams=can_end_streams)
-        services = with_default_orders(services, stated_updates(services, stack))
+        services = with_safe_defaults(services, stack)
+        stated = stated_updates(services, stack)
+        wanted = [read_wanted_service(Fields({"Spec": spec, "Stated": stated.get(spec["Name"])})) for spec in services]
+        chosen = map(show_service_spec, with_default_orders(wanted, []))
+        services = [with_chosen_order(spec, own) for spec, own in zip(services, chosen, strict=True)]
     return {item["Name"]: item for item in services}
 
 
@@ -96,7 +103,7 @@ def test_service_stays_stop_first(keys: str, reason: str, tmp_path: Path):
     rest = "volumes: {vol: {}}\nnetworks: {n: {ipam: {config: [{subnet: 10.9.0.0/24}]}}}"
     specs = specs_of(f"services: {{a: {{image: a, expose: [80], {keys}}}}}\n{rest}", tmp_path)
     assert "start-first" not in orders(specs["s_a"])
-    assert reason in assumed_plan(specs["s_a"], specs, [])["Why"]
+    assert reason in str(list(exclusive_needs(read_service_spec(specs["s_a"]))))
 
 
 def test_volume_of_a_sidecar_keeps_its_main_service_stop_first(tmp_path: Path):
@@ -131,8 +138,7 @@ def test_file_decides_whether_a_service_switches(tmp_path: Path, keys: str, swit
 )
 def test_streams_end_unless_the_file_says_otherwise_and_this_restarts_no_task(tmp_path: Path, labels: str, ends: bool):
     text = f"services: {{a: {{image: a, x-routes: [{{host: a.test, port: 80}}], deploy: {{labels: [{labels}]}}}}}}"
-    earlier = specs_of(text, tmp_path, can_end_streams=False)["s_a"]
+    earlier = specs_of(text, tmp_path, is_safe=False)["s_a"]
     spec = specs_of(text, tmp_path)["s_a"]
     assert updates.FAMILY.read(spec["Labels"]).end_streams == ends
-    assert not updates.FAMILY.read(earlier["Labels"]).end_streams
     assert not any(change.restarts_tasks for change in changes(earlier, spec, {}))

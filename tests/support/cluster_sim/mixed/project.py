@@ -9,7 +9,7 @@ from core.settings import quorum, updates, volumes
 from pyswarm.client.compose.load import load
 from pyswarm.client.compose.networks import network_bodies
 from pyswarm.client.compose.services import service_body
-from pyswarm.client.deployment.groups import prerequisites
+from pyswarm.client.deployment.prerequisites import prerequisites
 from pyswarm.client.deployment.safe_defaults import stated_updates, with_safe_defaults, without_order
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.networks import read_network_spec

@@ -7,7 +7,7 @@ import pytest
 from pyswarm.client.compose.document import StackError
 from pyswarm.client.compose.load import Stack, load
 from pyswarm.client.compose.services import service_body
-from pyswarm.client.deployment.groups import independent_groups
+from pyswarm.client.deployment.prerequisites import in_order
 
 
 def read(folder: Path, **services: str) -> Stack:
@@ -95,11 +95,9 @@ def test_service_that_must_complete_is_not_restarted_after_success(tmp_path):
     assert service_body(stack, "s", "migrate")["TaskTemplate"]["RestartPolicy"] == {"Condition": "any"}
 
 
-def test_service_is_in_a_later_group_than_its_dependencies():
+def test_service_comes_after_its_dependencies():
     bodies = [
         {"Name": name, "DependsOn": [{"Service": other} for other in others]}
-        for name, others in {"db": "", "cache": "", "api": ["db"], "log": "", "web": ["api"]}.items()
+        for name, others in {"web": ["api"], "cache": "", "api": ["db"], "log": "", "db": ""}.items()
     ]
-    names = [[body["Name"] for body in group] for group in independent_groups(bodies, size=3)]
-    assert names == [["db", "cache"], ["api", "log"], ["web"]]
-    assert [len(group) for group in independent_groups([{"Name": name} for name in "abcde"], size=2)] == [2, 2, 1]
+    assert in_order(bodies) == ["db", "api", "web", "cache", "log"]

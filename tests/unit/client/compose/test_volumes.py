@@ -6,7 +6,7 @@ from pyswarm.client.compose.document import StackError
 from pyswarm.client.compose.load import load
 from pyswarm.client.compose.services import service_body
 from pyswarm.client.compose.unsupported import check
-from pyswarm.client.deployment.groups import independent_groups
+from pyswarm.client.deployment.prerequisites import in_order
 
 DATABASE = """services:
   db: {image: x, volumes: ["data:/d"]}
@@ -59,10 +59,10 @@ def test_name_keeps_its_template():
     assert mount_of(DATABASE + '    name: "data-{{.Task.Slot}}"')["Source"] == "data-{{.Task.Slot}}"
 
 
-def groups(**services: str) -> list[list[str]]:
+def order(**services: str) -> list[str]:
     lines = [f"  {name}: {{image: x, {keys}}}" for name, keys in services.items()]
     found = bodies("\n".join(["services:", *lines, "volumes: {data: , other: }"]))
-    return [[body["Name"].removeprefix("shop_") for body in group] for group in independent_groups(found, 25)]
+    return [name.removeprefix("shop_") for name in in_order(found)]
 
 
 ONE = "volumes: ['data:/d']"
@@ -70,16 +70,16 @@ MANY = f"{ONE}, deploy: {{replicas: 3}}"
 
 
 def test_service_with_one_replica_is_created_before_others_that_share_its_volume():
-    assert groups(web=MANY, agent=f"{ONE}, deploy: {{mode: global}}", db=ONE) == [["db"], ["web", "agent"]]
+    assert order(web=MANY, agent=f"{ONE}, deploy: {{mode: global}}", db=ONE) == ["db", "web", "agent"]
 
 
-def test_services_with_different_volumes_are_created_together():
-    assert groups(web=MANY, db="volumes: ['other:/d']") == [["web", "db"]]
+def test_services_with_different_volumes_keep_their_order():
+    assert order(web=MANY, db="volumes: ['other:/d']") == ["web", "db"]
 
 
 def test_dependencies_of_the_service_with_one_replica_come_first_too():
-    assert groups(web=MANY, log="user: a", db=f"{ONE}, depends_on: [log]") == [["log"], ["db"], ["web"]]
+    assert order(web=MANY, log="user: a", db=f"{ONE}, depends_on: [log]") == ["log", "db", "web"]
 
 
 def test_depends_on_takes_precedence_over_a_shared_volume():
-    assert groups(web=MANY, api="depends_on: [web]", db=f"{ONE}, depends_on: [api]") == [["web"], ["api"], ["db"]]
+    assert order(web=MANY, api="depends_on: [web]", db=f"{ONE}, depends_on: [api]") == ["web", "api", "db"]

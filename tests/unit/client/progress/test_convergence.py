@@ -6,7 +6,6 @@ from hypothesis import strategies as st
 
 from pyswarm.cli.output.progress import Bars, PlainLines
 from pyswarm.client.progress.convergence import Convergence
-from pyswarm.client.progress.older_daemons import status_from
 from pyswarm.client.progress.report import STATES, Line, Report
 from tests.support.data.statuses import managers_status
 
@@ -34,21 +33,21 @@ def task(slot: int, state: str, desired: str = "running", error: str = "", node:
 
 
 class Wait:
-    """A Convergence that gets the status of the tasks from the function `status`."""
+    """A Convergence that gets the managers' status of the tasks."""
 
-    def __init__(self, status, before: dict | None = None) -> None:
-        self._status, self._convergence = status, Convergence("web", before)
+    def __init__(self, before: dict | None = None) -> None:
+        self._convergence = Convergence("web", before)
 
     def report(self, found: dict, tasks: list[dict], nodes: list[dict], now: float) -> Report:
-        return self._convergence.report(found, self._status(found, tasks, nodes), now)
+        return self._convergence.report(found, managers_status(found, tasks, nodes), now)
 
 
 def texts(report: Report) -> list[str]:
     return [f"{line.label}: {line.text.strip()}" for line in report.lines]
 
 
-def test_service_converges_after_the_monitoring_period(status):
-    convergence = Wait(status)
+def test_service_converges_after_the_monitoring_period():
+    convergence = Wait()
     report = convergence.report(service(), [task(1, "running"), task(2, "starting")], NODES, 0)
     assert texts(report) == ["overall progress: 1 out of 2 tasks", "1/2: running", "2/2: starting"]
     running = [task(1, "running"), task(2, "running")]
@@ -61,8 +60,8 @@ def test_service_converges_after_the_monitoring_period(status):
     assert texts(report)[-1] == "verify: Service web converged"
 
 
-def test_remaining_seconds_are_counted_down_only_on_a_terminal(status):
-    convergence, display, running = Wait(status), PlainLines(), [task(1, "running")]
+def test_remaining_seconds_are_counted_down_only_on_a_terminal():
+    convergence, display, running = Wait(), PlainLines(), [task(1, "running")]
     reports = [convergence.report(service(1), running, NODES, poll / 5) for poll in range(26)]
     assert [texts(report)[-1].split()[2] for report in reports[:25:5]] == ["5", "4", "3", "2", "1"]
     written = [display.text_of(report.lines) for report in reports]
@@ -73,25 +72,25 @@ def test_remaining_seconds_are_counted_down_only_on_a_terminal(status):
     ]
 
 
-def test_completed_task_counts_as_running_unless_it_is_restarted(status):
+def test_completed_task_counts_as_running_unless_it_is_restarted():
     ended = [task(1, "complete", "shutdown")]
     for condition, done in {"any": False, "on-failure": True, "none": True}.items():
         once = service(1, monitor=1)
         once["Spec"]["TaskTemplate"] = {"RestartPolicy": {"Condition": condition}}
-        convergence = Wait(status)
+        convergence = Wait()
         convergence.report(once, ended, NODES, 0)
         assert convergence.report(once, ended, NODES, 1).done is done
 
 
-def test_monitoring_period_comes_from_the_update_config(status):
-    convergence = Wait(status)
+def test_monitoring_period_comes_from_the_update_config():
+    convergence = Wait()
     running = [task(1, "running")]
     assert not convergence.report(service(1, monitor=10**9), running, NODES, 0).done
     assert convergence.report(service(1, monitor=10**9), running, NODES, 1).done
 
 
-def test_task_failure_restarts_the_monitoring_period(status):
-    convergence = Wait(status)
+def test_task_failure_restarts_the_monitoring_period():
+    convergence = Wait()
     convergence.report(service(1), [task(1, "running")], NODES, 0)
     failing = [task(1, "failed", "shutdown", "task: non-zero exit (1)"), task(1, "ready", "ready")]
     report = convergence.report(service(1), failing, NODES, 4)
@@ -106,7 +105,7 @@ def test_task_failure_restarts_the_monitoring_period(status):
 
 
 def test_job_is_recommended_if_the_command_exits_with_0():
-    convergence = Wait(managers_status)
+    convergence = Wait()
     convergence.report(service(1), [task(1, "running")], NODES, 0)
     ended = [task(1, "complete", "shutdown"), task(1, "ready", "ready")]
     assert texts(convergence.report(service(1), ended, NODES, 4))[1:] == [
@@ -115,14 +114,14 @@ def test_job_is_recommended_if_the_command_exits_with_0():
     ]
 
 
-def test_many_failed_tasks_show_only_one_error(status):
+def test_many_failed_tasks_show_only_one_error():
     tasks = [task(slot, "failed", "shutdown", "task: non-zero exit (1)") for slot in range(1, 31)]
-    report = Wait(status).report(service(30), tasks, NODES, 0)
+    report = Wait().report(service(30), tasks, NODES, 0)
     assert texts(report) == ["overall progress: 0 out of 30 tasks", "1/30: task: non-zero exit (1)"]
 
 
-def test_task_error_is_shown_until_the_replacement_runs(status):
-    convergence = Wait(status)
+def test_task_error_is_shown_until_the_replacement_runs():
+    convergence = Wait()
     failed = task(1, "failed", "shutdown", "exit\n(1) " + "x" * 80)
     report = convergence.report(service(1), [failed, task(1, "preparing")], NODES, 0)
     assert report.lines[1].text.startswith("exit (1) x")
@@ -131,36 +130,36 @@ def test_task_error_is_shown_until_the_replacement_runs(status):
     assert texts(report)[1] == "1/1: running"
 
 
-def test_pending_task_shows_its_reason(status):
-    report = Wait(status).report(service(1), [task(1, "pending", error="no suitable node")], NODES, 0)
+def test_pending_task_shows_its_reason():
+    report = Wait().report(service(1), [task(1, "pending", error="no suitable node")], NODES, 0)
     assert texts(report) == ["overall progress: 0 out of 1 tasks", "1/1: no suitable node"]
 
 
-def test_paused_update_is_an_error_even_if_all_tasks_run(status):
+def test_paused_update_is_an_error_even_if_all_tasks_run():
     running = [task(1, "running")]
-    report = Wait(status).report(service(1, "paused", "update paused due to failure"), running, NODES, 0)
+    report = Wait().report(service(1, "paused", "update paused due to failure"), running, NODES, 0)
     assert (report.done, report.error) == (False, "service update paused: update paused due to failure")
-    report = Wait(status).report(service(1, "rollback_paused", "why"), running, NODES, 0)
+    report = Wait().report(service(1, "rollback_paused", "why"), running, NODES, 0)
     assert report.error == "service rollback paused: why"
 
 
 def test_paused_update_names_the_error_of_the_failed_task_if_an_earlier_leader_has_not():
     tasks = [task(1, "failed", error="task: non-zero exit (127)"), task(1, "running")]
     message = "update paused due to failure or early termination of task t0000"
-    report = Wait(managers_status).report(service(1, "paused", message), tasks, NODES, 0)
+    report = Wait().report(service(1, "paused", message), tasks, NODES, 0)
     assert report.error == f"service update paused: {message}: task: non-zero exit (127)"
 
 
-def test_service_does_not_converge_during_an_update(status):
-    convergence = Wait(status)
+def test_service_does_not_converge_during_an_update():
+    convergence = Wait()
     running = [task(1, "running")]
     for now in (0, 100):
         assert not convergence.report(service(1, "updating"), running, NODES, now).done
     assert convergence.report(service(1, "completed"), running, NODES, 101).done
 
 
-def test_rollback_is_shown(status):
-    convergence = Wait(status)
+def test_rollback_is_shown():
+    convergence = Wait()
     report = convergence.report(service(1, "rollback_started", "manually requested rollback"), [], NODES, 0)
     assert texts(report) == [
         "rollback: manually requested rollback",
@@ -174,8 +173,8 @@ def test_rollback_is_shown(status):
     ]
 
 
-def test_stopping_tasks_and_tasks_on_down_nodes_do_not_count(status):
-    convergence = Wait(status)
+def test_stopping_tasks_and_tasks_on_down_nodes_do_not_count():
+    convergence = Wait()
     report = convergence.report(service(1), [task(1, "running"), task(2, "running", "shutdown")], NODES, 0)
     assert texts(report)[0] == "overall progress: 1 out of 1 tasks"
     report = convergence.report(service(1), [task(1, "running", node="n2")], DOWN, 0)
@@ -184,8 +183,8 @@ def test_stopping_tasks_and_tasks_on_down_nodes_do_not_count(status):
     assert texts(report)[0] == "overall progress: 2 out of 1 tasks"
 
 
-def test_global_service_converges_on_the_nodes_that_are_up(status):
-    convergence = Wait(status)
+def test_global_service_converges_on_the_nodes_that_are_up():
+    convergence = Wait()
     assert texts(convergence.report(service(None), [], NODES, 0)) == ["overall progress: waiting for new tasks"]
     assert not convergence.report(service(None), [], NODES, 100).done
     tasks = [task(0, "running", node="n1"), task(0, "starting", node="n2")]
@@ -202,10 +201,8 @@ def test_global_service_converges_on_the_nodes_that_are_up(status):
     ("last_state", "nodes", "done"),
     [("shutdown", NODES, True), ("failed", NODES, False), ("failed", DRAINED, True)],
 )
-def test_global_service_converges_without_drained_nodes_and_nodes_that_no_longer_suit_it(
-    status, last_state, nodes, done
-):
-    convergence = Wait(status)
+def test_global_service_converges_without_drained_nodes_and_nodes_that_no_longer_suit_it(last_state, nodes, done):
+    convergence = Wait()
     error = "task: non-zero exit (1)"
     last = task(0, last_state, "shutdown", error if last_state == "failed" else "", node="n2")
     last["CreatedAt"] = "2026-11-21T07:06:21Z"
@@ -214,15 +211,15 @@ def test_global_service_converges_without_drained_nodes_and_nodes_that_no_longer
     assert convergence.report(service(None), tasks, nodes, 5).done is done
 
 
-def test_slots_are_numbered_consecutively_and_hidden_if_there_are_many(status):
-    report = Wait(status).report(service(2), [task(10, "ready"), task(9, "running")], NODES, 0)
+def test_slots_are_numbered_consecutively_and_hidden_if_there_are_many():
+    report = Wait().report(service(2), [task(10, "ready"), task(9, "running")], NODES, 0)
     assert texts(report)[1:] == ["1/2: running", "2/2: ready"]
     many = [task(slot, "running") for slot in range(1, 22)]
-    assert len(Wait(status).report(service(30), many, NODES, 0).lines) == 1
+    assert len(Wait().report(service(30), many, NODES, 0).lines) == 1
 
 
-def test_service_without_replicas_converges(status):
-    convergence = Wait(status)
+def test_service_without_replicas_converges():
+    convergence = Wait()
     assert texts(convergence.report(service(0), [], NODES, 0))[0] == "overall progress: 0 out of 0 tasks"
     assert convergence.report(service(0), [], NODES, 5).done
 
@@ -238,10 +235,9 @@ random_tasks = st.lists(
 )
 
 
-@pytest.mark.parametrize("source", [managers_status, status_from])
 @given(st.lists(random_tasks, min_size=1), st.integers(0, 3), st.sampled_from(["", "updating", "completed"]))
-def test_converged_service_runs_the_desired_number_of_tasks(source, polls, replicas, state):
-    convergence = Wait(source)
+def test_converged_service_runs_the_desired_number_of_tasks(polls, replicas, state):
+    convergence = Wait()
     for now, tasks in enumerate(polls):
         report = convergence.report(service(replicas, state), tasks, NODES, now * 3.0)
         if report.done:
@@ -270,9 +266,9 @@ def test_bars_are_redrawn_in_place_and_fit_the_terminal():
     assert len(Bars(width=20).text_of([Line("1/1", "x" * 75)])) == len("\x1b[J") + 19 + 1
 
 
-def test_change_after_an_earlier_rollback_is_not_called_a_rollback(status):
+def test_change_after_an_earlier_rollback_is_not_called_a_rollback():
     rolled_back, running = service(1, "rollback_completed"), [task(1, "running")]
-    convergence = Wait(status, before=rolled_back)
+    convergence = Wait(before=rolled_back)
     convergence.report(rolled_back, running, NODES, 0)
     assert texts(convergence.report(rolled_back, running, NODES, 5)) == [
         "overall progress: 1 out of 1 tasks",
@@ -283,4 +279,4 @@ def test_change_after_an_earlier_rollback_is_not_called_a_rollback(status):
 
 def test_rollback_does_not_show_an_error_from_before_the_update():
     tasks = [task(1, "failed", "shutdown", "its host lost power"), task(1, "shutdown", "shutdown"), task(1, "starting")]
-    assert texts(Wait(managers_status).report(service(1, "rollback_started"), tasks, NODES, 0))[-1] == "1/1: starting"
+    assert texts(Wait().report(service(1, "rollback_started"), tasks, NODES, 0))[-1] == "1/1: starting"

@@ -38,14 +38,13 @@ def texts(report: Report) -> list[str]:
     return [f"{line.label}: {line.text.strip()}" for line in report.lines]
 
 
-def report_of(status, wait: JobProgress, service: dict, tasks: list[dict]) -> Report:
-    current = [item for item in tasks if item["JobIteration"] == service["JobStatus"]["JobIteration"]]
-    return wait.report(service, status(service, tasks if status is managers_status else current, NODES), 0)
+def report_of(wait: JobProgress, service: dict, tasks: list[dict]) -> Report:
+    return wait.report(service, managers_status(service, tasks, NODES), 0)
 
 
-def test_job_is_done_when_all_completions_are_reached(status):
+def test_job_is_done_when_all_completions_are_reached():
     wait = JobProgress()
-    report = report_of(status, wait, job(3, 2), [task(0, "complete"), task(1, "running")])
+    report = report_of(wait, job(3, 2), [task(0, "complete"), task(1, "running")])
     assert texts(report) == [
         "job progress: 1 out of 3 complete",
         "active tasks: 1 out of 2 tasks",
@@ -53,52 +52,52 @@ def test_job_is_done_when_all_completions_are_reached(status):
         "2/3: running",
     ]
     assert not report.done
-    report = report_of(status, wait, job(3, 2), [task(slot, "complete") for slot in range(3)])
+    report = report_of(wait, job(3, 2), [task(slot, "complete") for slot in range(3)])
     assert report.done
     assert report.lines[-1] == Line("", "job complete")
     assert wait.converged
 
 
-def test_replaced_tasks_and_earlier_runs_do_not_count(status):
+def test_replaced_tasks_and_earlier_runs_do_not_count():
     tasks = [task(0, "failed", 1, "boom"), task(0, "ready", 1), task(1, "complete", 0)]
-    assert texts(report_of(status, JobProgress(), job(2, 2, iteration=1), tasks)) == [
+    assert texts(report_of(JobProgress(), job(2, 2, iteration=1), tasks)) == [
         "job progress: 0 out of 2 complete",
         "active tasks: 1 out of 2 tasks",
         "1/2: boom",
     ]
 
 
-def test_global_job_is_done_when_all_its_tasks_complete(status):
+def test_global_job_is_done_when_all_its_tasks_complete():
     wait = JobProgress()
-    assert texts(report_of(status, wait, job(None), [])) == ["job progress: waiting for tasks"]
+    assert texts(report_of(wait, job(None), [])) == ["job progress: waiting for tasks"]
     tasks = [task(0, "complete", node="n1"), task(0, "pending", node="n2", error="no suitable node")]
-    assert texts(report_of(status, wait, job(None), tasks)) == [
+    assert texts(report_of(wait, job(None), tasks)) == [
         "job progress: 1 out of 2 complete",
         "n1: complete",
         "n2: no suitable node",
     ]
-    assert report_of(status, wait, job(None), [tasks[0]]).done
+    assert report_of(wait, job(None), [tasks[0]]).done
 
 
-def test_job_fails_if_its_failed_tasks_are_not_retried(status):
+def test_job_fails_if_its_failed_tasks_are_not_retried():
     wait = JobProgress()
     tasks = [task(0, "complete"), task(1, "failed", error="task: non-zero exit (1)")]
-    assert not report_of(status, wait, job(3), [*tasks, task(2, "running")]).error
-    assert not report_of(status, wait, job(2), [*tasks, task(1, "new")]).error
-    error = report_of(status, wait, job(2), tasks).error
+    assert not report_of(wait, job(3), [*tasks, task(2, "running")]).error
+    assert not report_of(wait, job(2), [*tasks, task(1, "new")]).error
+    error = report_of(wait, job(2), tasks).error
     assert error == "job failed: 1 out of 2 tasks completed: task: non-zero exit (1)"
 
 
-def test_many_tasks_are_not_listed(status):
+def test_many_tasks_are_not_listed():
     tasks = [task(slot, "running") for slot in range(21)]
-    assert texts(report_of(status, JobProgress(), job(21, 21), tasks)) == [
+    assert texts(report_of(JobProgress(), job(21, 21), tasks)) == [
         "job progress: 0 out of 21 complete",
         "active tasks: 21 out of 21 tasks",
     ]
 
 
-def test_pipe_gets_plain_lines_and_terminal_gets_bars(status):
-    lines = report_of(status, JobProgress(), job(1, 1), [task(0, "complete")]).lines
+def test_pipe_gets_plain_lines_and_terminal_gets_bars():
+    lines = report_of(JobProgress(), job(1, 1), [task(0, "complete")]).lines
     assert PlainLines().text_of(lines) == "active tasks: 0 out of 0 tasks\njob complete\n"
     full = f"[{'=' * 50}>]"
     assert Bars(width=100).text_of(lines).splitlines() == [

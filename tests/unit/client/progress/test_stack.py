@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from pyswarm.client.progress.report import MAX_IDLE_POLLS
-from pyswarm.client.progress.stack import ServiceProgress, report_of
+from pyswarm.client.progress.stack import ServiceProgress
 from tests.support.data.statuses import managers_status
 
 NODES = [{"ID": "n1", "Status": {"State": "ready"}}]
@@ -108,12 +108,6 @@ def test_service_fails_if_its_tasks_are_not_restarted():
     )
 
 
-def test_report_fails_if_a_service_was_removed():
-    services = [ServiceProgress("web"), ServiceProgress("db")]
-    report = report_of(services, {"web": (service(), managers_status(service(), [task("running")], NODES))}, 0)
-    assert (report.done, report.error) == (False, "db: the service was removed")
-
-
 def one_shot() -> dict[str, Any]:
     found = service()
     found["Spec"]["TaskTemplate"] = {"RestartPolicy": {"Condition": "on-failure"}}
@@ -134,11 +128,3 @@ def test_one_shot_fails_at_its_third_failure():
     assert not progress.error
     last_line(progress, one_shot(), [failed, failed, failed, task("ready", "ready")])
     assert progress.error == "failed 3 times: exit (1)"
-
-
-def test_service_is_busy_for_as_long_as_further_bytes_of_its_image_arrive():
-    progress = ServiceProgress("web")
-    status = managers_status(service(), [task("preparing")], NODES)
-    for now, fetched_at in ((10, 1), (20, 2), (30, 2)):
-        progress.line(service(), status | {"FetchedAt": fetched_at}, now)
-    assert progress.busy_at == 20

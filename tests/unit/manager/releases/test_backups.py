@@ -6,15 +6,12 @@ import pytest
 
 from core.clock import SECOND
 from core.errors import FailedPrecondition
-from core.levels import LEVEL_0_5
 from core.model import BackupSnapshot, NodeState, TaskState, VolumeAction, VolumeJobKind
 from core.settings.labels import STACK
 from core.settings.releases import Cause, State
-from core.settings.volumes import BACKUP_ON_MIGRATION
 from manager.hazards.judge import hazards_of
 from manager.hazards.proposal import Proposal
 from manager.rules.releases import restore_commands
-from manager.state.store.level import TooNew
 from tests.support.memory.releases import migration, release_of, request_for, server, submit
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 
@@ -169,16 +166,6 @@ def test_volume_of_each_replica_is_backed_up():
     assert stack.version() == 1
     stack.end_backup("data-2")
     assert (stack.version(), len(restore_commands(release_of(stack, 2)))) == (2, 2)
-
-
-def test_label_is_refused_while_a_manager_would_ignore_it():
-    stack = Stack(mount())
-    stack.set_cluster(level=LEVEL_0_5 - 1)
-    stack.mounts = [data()]
-    with pytest.raises(TooNew):
-        stack.send(2)
-    with pytest.raises(TooNew):
-        stack.command(VolumeAction.UPDATE, labels={BACKUP_ON_MIGRATION: "true"})
 
 
 @pytest.mark.parametrize("is_labelled", ["true", "false"])

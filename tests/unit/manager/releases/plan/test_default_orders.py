@@ -1,4 +1,4 @@
-"""The leader stores the specs that the client of version 0.6.0 has sent, so an upgrade changes no service."""
+"""The leader stores the specs that the last release has stored, so an upgrade changes no service."""
 
 import json
 import subprocess
@@ -11,22 +11,27 @@ import pytest
 from manager.releases.plan.defaults import with_default_orders
 from pyswarm.client.compose.load import load
 from pyswarm.client.compose.services import service_body
-from pyswarm.client.deployment import older_managers
 from pyswarm.client.deployment.safe_defaults import stated_updates, with_chosen_order, with_safe_defaults
-from pyswarm.common.spec_changes import changes
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.releases import read_wanted_service
-from pyswarm.daemon.wire.service import read_service_spec, show_service_spec
-from tests.support.servers.versions import RELEASE_0_6, unpack
+from pyswarm.daemon.wire.service import read_service_spec
+from tests.support.servers.versions import unpack_last_release
 
 pytestmark = pytest.mark.slow
-_RELEASED_CLIENT = """
+_RELEASED_CODE = """
 import json, sys
 from pyswarm.client.compose.load import load
 from pyswarm.client.compose.services import service_body
-from pyswarm.client.deployment.safe_defaults import with_safe_defaults
+from pyswarm.client.deployment.safe_defaults import stated_updates, with_safe_defaults
+from manager.releases.plan.defaults import with_default_orders
+from pyswarm.daemon.wire.fields import Fields
+from pyswarm.daemon.wire.releases import read_wanted_service
+from pyswarm.daemon.wire.service import show_service_spec
 stack = load(["-"], {}, sys.stdin.read(), name="s")
-print(json.dumps(with_safe_defaults([service_body(stack, "s", key) for key in stack.services], stack, True, True)))
+sent = with_safe_defaults([service_body(stack, "s", key) for key in stack.services], stack, can_end_streams=True)
+stated = stated_updates(sent, stack)
+wanted = [read_wanted_service(Fields({"Spec": spec, "Stated": stated.get(spec["Name"])})) for spec in sent]
+print(json.dumps([show_service_spec(spec) for spec in with_default_orders(wanted, [])]))
 """
 CLIENTS = [{}, {"expose": [80]}, {"ports": ["53/udp"]}, {"x-routes": ["a.test:80"]}]
 NEEDS = [
@@ -73,16 +78,15 @@ def many_services() -> str:
     return json.dumps({"services": services, "volumes": volumes, "networks": networks})
 
 
-def test_leader_and_fallback_of_the_client_choose_what_the_released_client_has_chosen(tmp_path: Path):
+def test_leader_chooses_what_the_last_release_has_chosen(tmp_path: Path):
     text = many_services()
-    command = [sys.executable, "-c", _RELEASED_CLIENT]
-    output = subprocess.check_output(command, input=text, text=True, cwd=unpack(RELEASE_0_6, tmp_path))
+    command = [sys.executable, "-c", _RELEASED_CODE]
+    output = subprocess.check_output(command, input=text, text=True, cwd=unpack_last_release(tmp_path))
     stack = load(["-"], {}, text, name="s")
-    sent = with_safe_defaults([service_body(stack, "s", key) for key in stack.services], stack, can_end_streams=True)
+    sent = with_safe_defaults([service_body(stack, "s", key) for key in stack.services], stack)
     stated = stated_updates(sent, stack)
     wanted = [read_wanted_service(Fields({"Spec": spec, "Stated": stated.get(spec["Name"])})) for spec in sent]
     by_leader = with_default_orders(wanted, [])
-    by_client = older_managers.with_default_orders(sent, stated)
-    for released, spec, stored, fallback in zip(json.loads(output), sent, by_leader, by_client, strict=True):
-        assert stored == read_service_spec(released) == read_service_spec(fallback)
-        assert changes(released, with_chosen_order(spec, show_service_spec(stored)), {}) == []
+    for released, spec, stored in zip(json.loads(output), sent, by_leader, strict=True):
+        assert json.loads(json.dumps(show_service_spec(stored))) == released
+        assert read_service_spec(with_chosen_order(spec, released)) == stored

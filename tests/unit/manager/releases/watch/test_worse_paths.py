@@ -1,10 +1,7 @@
 """A release that is kept although paths became worse is a finding, for as long as they are."""
 
-from dataclasses import replace
-
 import pytest
 
-from core.levels import LEVEL_0_6
 from core.model import ReleaseOptions, ReleaseRequest
 from core.model.requests import RequestOutcome
 from core.settings.releases import Cause, Revert, State
@@ -148,10 +145,3 @@ def test_path_that_fails_at_times_needs_more_than_one_success():
     assert findings(site)
     keep_visiting(site, WORKING, 130)
     assert not findings(site)
-
-
-def test_recovery_is_not_stored_while_a_manager_could_not_read_it():
-    site = released(WITHOUT_SCRIPTS)
-    site.write(lambda tx: tx.update(replace(tx.cluster, level=LEVEL_0_6)))
-    keep_visiting(site, WORKING, 10)
-    assert not release_of(site, 2).watch.has_recovered

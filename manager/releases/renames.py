@@ -7,7 +7,9 @@ from collections.abc import Collection
 
 from core.errors import InvalidArgument
 from core.model import Release, Service, ServiceSpec
+from core.settings.labels import STACK
 from manager.rules.handover import active_rivals_of, common_addresses
+from manager.rules.release_contents import index_of
 from manager.rules.releases import services_of, unpacked
 from manager.state.store import Transaction, View
 
@@ -66,5 +68,5 @@ def check_handovers(view: View, service: Service) -> None:
 
 
 def _leaving(view: View, release: Release) -> list[Service]:
-    services = services_of(view, release.stack)
-    return [services[item.name] for item in release.services if item.is_removed_last and item.name in services]
+    services = filter(None, map(view.service_by_name, index_of(release).removed_last))
+    return [service for service in services if service.spec.labels.get(STACK) == release.stack]

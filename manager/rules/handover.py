@@ -35,7 +35,7 @@ def common_addresses(one: ServiceSpec, other: ServiceSpec) -> list[str]:
 def rivals_of(view: View, service: Service) -> list[Service]:
     """Return the other services of the stack that share a route or port with this one, if one of the two is passive."""
     stack = service.spec.labels.get(STACK)
-    if not stack:
+    if not stack or not (settings_of(service.spec).routes or (service.spec.endpoint and service.spec.endpoint.ports)):
         return []
     others = [other for other in services_of(view, stack).values() if other.id != service.id]
     if not service.is_passive:

@@ -1,38 +1,19 @@
 """Reads the stored releases of stacks, and says what they keep. manager.releases makes and runs them."""
 
-import zlib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from functools import lru_cache
-from typing import NamedTuple
 
-from core.codec import dump, load
 from core.docker.images import is_cluster_image
-from core.model import Expiry, Image, Release, ReleasedService, ReleaseSpecs, Service, ServiceSpec, Volume
+from core.model import Expiry, Image, Release, ReleasedService, Service, ServiceSpec, Volume
 from core.settings.defaults import without_defaults
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, Action, State
 from core.settings.service import settings_of, with_kept_replicas
 from manager.rules.bindings import present
 from manager.rules.cluster_time import deletion_time
+from manager.rules.release_contents import index_of
+from manager.rules.release_contents import unpacked as unpacked
 from manager.state.store import View
-
-
-class Specs(NamedTuple):
-    """`ReleaseSpecs` by the services' names."""
-
-    wanted: Mapping[str, ServiceSpec]
-    earlier: Mapping[str, ServiceSpec]
-
-
-def packed(specs: Specs) -> bytes:
-    return zlib.compress(dump(ReleaseSpecs(tuple(specs.wanted.values()), tuple(specs.earlier.values()))))
-
-
-@lru_cache(maxsize=32)
-def unpacked(data: bytes) -> Specs:
-    found = load(ReleaseSpecs, zlib.decompress(data)) if data else ReleaseSpecs()
-    return Specs({spec.name: spec for spec in found.specs}, {spec.name: spec for spec in found.earlier})
 
 
 def services_of(view: View, stack: str) -> dict[str, Service]:
@@ -92,12 +73,12 @@ def has_volume(view: View, name: str) -> bool:
     return view.named(Volume, name) is not None or bool(present(view, name))
 
 
-def changed_services(release: Release) -> list[ReleasedService]:
-    return [member for member in release.services if member.action not in (Action.KEEP, Action.SKIP)]
+def changed_services(release: Release) -> Sequence[ReleasedService]:
+    return index_of(release).changed
 
 
 def member_of(release: Release, service: Service) -> ReleasedService | None:
-    return next((member for member in release.services if member.name == service.spec.name), None)
+    return index_of(release).by_name.get(service.spec.name)
 
 
 def repeats_plan(view: View, release: Release, member: ReleasedService) -> bool:
@@ -105,8 +86,8 @@ def repeats_plan(view: View, release: Release, member: ReleasedService) -> bool:
     if member.plan is None or not member.plan.method:
         return False
     succeeded = (item for item in releases_of(view, release.stack) if item.state == State.SUCCEEDED)
-    earlier = (other for item in succeeded if item.number < release.number for other in item.services)
-    plans = (other.plan for other in earlier if other.name == member.name and other.plan and other.plan.method)
+    earlier = (index_of(item).by_name.get(member.name) for item in succeeded if item.number < release.number)
+    plans = (other.plan for other in earlier if other and other.plan and other.plan.method)
     last = next(plans, None)
     return last is not None and (last.method, last.why) == (member.plan.method, member.plan.why)
 
@@ -155,9 +136,10 @@ def changes_specs(release: Release) -> bool:
 
 def is_first(release: Release) -> bool:
     """Return whether the stack has no earlier state to return to. Failed first releases leave none."""
-    earlier = unpacked(release.specs).earlier
-    lasting = [member for member in release.services if not (member.is_one_shot or member.had_completed)]
-    return not release.previous and not any(item.name in earlier or item.action == Action.KEEP for item in lasting)
+    members = index_of(release)
+    if release.previous or members.keeps_lasting:
+        return False
+    return members.lasting.isdisjoint(unpacked(release.specs).earlier)
 
 
 def last_change(releases: Sequence[Release]) -> Release | None:

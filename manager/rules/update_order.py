@@ -27,7 +27,8 @@ from manager.rules.bindings import absent_volume, exclusive_volumes
 from manager.rules.clients import listens, open_ports_of
 from manager.rules.members import quorum_of
 from manager.rules.paths import is_only_place
-from manager.rules.releases import changed_services, has_mark, member_of, safe_release_of, services_of, unpacked
+from manager.rules.release_contents import index_of
+from manager.rules.releases import has_mark, member_of, safe_release_of, services_of, unpacked
 from manager.rules.sidecars import is_sidecar, members_of, tasks_beside
 from manager.rules.tasks import replicas_of
 from manager.rules.unnamed import passes_to, unnamed_data_of
@@ -277,7 +278,7 @@ def _release_with_plan(view: View, service: Service) -> Release | None:
     newest = safe_release_of(view, service)
     if newest is None or service.release is None:
         return newest
-    if any(member.name == service.spec.name for member in changed_services(newest)):
+    if service.spec.name in index_of(newest).changed_names:
         return view.get(Release, service.release.id)
     return newest
 

@@ -41,7 +41,8 @@ from core.model.secrets_and_configs import with_data
 from core.settings.teams import Access, stack_of
 from core.settings.volumes import BACKUP_BEFORE
 from manager.routing.certificates.keeper import names_needed_by
-from manager.rules.releases import Specs, packed, unpacked
+from manager.rules.release_contents import Specs, packed
+from manager.rules.releases import unpacked
 from manager.state.store import STORED, Store, View
 from manager.state.store.fast_replace import changed
 from manager.state.store.kinds import without_client_secret, without_private_keys, without_values

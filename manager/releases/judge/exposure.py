@@ -1,6 +1,6 @@
 """Decides when the requests of a route can reach tasks that have not passed, and whose clients must wait for that."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -10,6 +10,7 @@ from core.settings.service import settings_of
 from manager.releases.standing import READY, Standing
 from manager.rules.clients import has_active_version, is_switched
 from manager.rules.conditions import serving_tasks
+from manager.rules.release_contents import index_of
 from manager.rules.releases import changed_services, has_mark, is_first, is_past_watch, services_of, unpacked
 from manager.rules.sidecars import is_sidecar
 from manager.rules.tasks import is_dirty, replaces_tasks
@@ -48,7 +49,7 @@ def exposure_of(view: View, release: Release, standings: Mapping[str, Standing])
     members = [member for member in _lasting(release) if member.name in services]
     unproved = {member.name: list(_unproved_tasks(view, release, services[member.name])) for member in members}
     servers = [services[name] for name, tasks in unproved.items() if tasks and _is_server(view, services[name])]
-    ready = (member for member in members if member not in unready)
+    ready = (member for member in members if standings[member.name].progress in READY)
     exposed = {member.name for member in ready if _has_clients(release, member, services[member.name])}
     exposed |= {name for name, tasks in unproved.items() if tasks}
     added = {member.name for member in members if member.action == Action.CREATE}
@@ -73,17 +74,20 @@ def with_waits_for_servers(view: View, release: Release, standings: Mapping[str,
     services = services_of(view, release.stack)
     members = _lasting(release)
     starting = [item for item in members if _is_starting(view, item, services.get(item.name), standings[item.name])]
+    added = [item for item in starting if item.action == Action.CREATE]
     for member in members:
         service, standing = services.get(member.name), standings[member.name]
         if service is None or standing.waits_for:
             continue
-        others = [item for item in starting if item is not member and member.name not in (*item.awaits, *item.after)]
         if standing.can_switch or service.is_passive:
-            found[member.name] = replace(standing, waits_for=[item.name for item in others])
+            found[member.name] = replace(standing, waits_for=_not_waiting_for(member, starting))
         elif standing.progress is Progress.WAITING and settings_of(service.spec).routes and not _switches(member):
-            added = [item.name for item in others if item.action == Action.CREATE]
-            found[member.name] = replace(standing, waits_for=added)
+            found[member.name] = replace(standing, waits_for=_not_waiting_for(member, added))
     return found
+
+
+def _not_waiting_for(member: ReleasedService, others: Sequence[ReleasedService]) -> list[str]:
+    return [item.name for item in others if item is not member and member.name not in (*item.awaits, *item.after)]
 
 
 def _is_starting(view: View, member: ReleasedService, service: Service | None, standing: Standing) -> bool:
@@ -112,7 +116,7 @@ def _unready(release: Release, standings: Mapping[str, Standing]) -> list[Releas
 
 def _is_down(view: View, release: Release, member: ReleasedService, service: Service | None) -> bool:
     if service is None or member.action in (Action.CREATE, Action.REMOVE):
-        return any(item.conflict for item in release.services)
+        return bool(index_of(release).in_conflict)
     is_planned = member.was_stopped or member.plan is None or member.plan.has_outage
     return is_planned and _is_server(view, service) and not serving_tasks(view, service)
 
@@ -134,7 +138,7 @@ def _has_clients(release: Release, member: ReleasedService, service: Service) ->
     """Return false for an added service, unless it has taken over. Nothing has worked on its routes before."""
     if member.action != Action.CREATE:
         return True
-    return not service.is_passive and any(item.is_removed_last for item in release.services)
+    return not service.is_passive and bool(index_of(release).removed_last)
 
 
 def _reaches(view: View, client: Service, server: Service) -> bool:

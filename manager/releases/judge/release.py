@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
+from functools import cached_property
 
 from core.clock import SECOND
 from core.model import Release, ReleaseCause, ReleasedService, Service, ServiceSpec, TransferStep, Volume
@@ -24,6 +25,7 @@ from manager.releases.standing import READY, Standing
 from manager.rules.clients import is_switching, listens
 from manager.rules.conditions import serves
 from manager.rules.handover import rivals_of
+from manager.rules.release_contents import index_of
 from manager.rules.releases import (
     changed_services,
     count_of,
@@ -69,6 +71,7 @@ class Judge:
         self._now = now
         self._routes = RouteCheck(view, routing, now)
         self._services = services_of(view, release.stack)
+        self._members = index_of(release)
         self._standings: dict[str, Standing] = {}
 
     def standings(self) -> dict[str, Standing]:
@@ -129,17 +132,18 @@ class Judge:
         """
         if not added.is_passive and rivals_of(self._view, added):
             return self._unready_rivals(added)
-        if self._release.watch is None or any(item.conflict for item in self._release.services):
+        if self._release.watch is None or self._members.in_conflict:
             return []
         if self._has_just_failed(added):
             return [_THE_OUTPUT]
-        return self._clients_in_revert()
+        return self._clients_in_revert
 
     def _has_just_failed(self, service: Service) -> bool:
         cause = self._release.cause
         task = self._view.task(cause.task_id) if cause is not None else None
         return task is not None and task.service_id == service.id and self._now < task.meta.updated_at + _OUTPUT_TIME
 
+    @cached_property
     def _clients_in_revert(self) -> list[str]:
         """Return the services whose reverted tasks may still need a service that the release has added."""
         earlier = unpacked(self._release.specs).earlier
@@ -158,8 +162,9 @@ class Judge:
 
     def _has_replicas_after_revert(self, service: Service) -> bool:
         spec: ServiceSpec | None = service.spec
-        for member in changed_services(self._release):
-            if member.name == service.spec.name and not member.spared and needs_revert(self._release, member, service):
+        if service.spec.name in self._members.changed_names:
+            member = self._members.by_name[service.spec.name]
+            if not member.spared and needs_revert(self._release, member, service):
                 spec = target_of(self._release, member, service)
         return spec is not None and count_of(spec) > 0 and not service.is_stopped
 
@@ -182,7 +187,7 @@ class Judge:
             return Standing(Progress.WAITING, [_THE_WATCH], watch_time=self._watch_time_of_removal(member))
         if self._services[member.name].is_passive:  # its successor has the clients
             return Standing(Progress.WAITING)
-        return Standing(Progress.WAITING, [f"the old tasks of {name}" for name in self._with_open_requests()])
+        return Standing(Progress.WAITING, [f"the old tasks of {name}" for name in self._with_open_requests])
 
     def _watch_time_of_removal(self, member: ReleasedService) -> int:
         """Return how long (ns) the stack must work without the service; 0 if it can have no clients."""
@@ -191,6 +196,7 @@ class Judge:
             return 0
         return config_of(self._view, service).monitor or DEFAULT_MONITOR
 
+    @cached_property
     def _with_open_requests(self) -> list[str]:
         """Return the services whose old tasks may still need a service that the release removes."""
         names = []
@@ -208,9 +214,8 @@ class Judge:
 
     def _awaited_by(self, member: ReleasedService, spec: ServiceSpec, unplaceable: list[str]) -> list[str]:
         """Return the names of the services for which a service must wait before it gets `spec`."""
-        in_the_way = [item.name for item in self._release.services if item.conflict]
         awaits = [] if self._waits_by_itself(spec) else member.awaits
-        names = [name for name in in_the_way if self._standings[name].progress is not Progress.DONE]
+        names = [name for name in self._members.in_conflict if self._standings[name].progress is not Progress.DONE]
         names += [name for name in awaits if self._standings[name].progress not in READY]
         names += [name for name in (*member.awaits, *member.after) if self._standings[name].waits_for]
         names += [name for name in (*member.awaits, *member.after) if self._has_room_of(member, name)]
@@ -261,15 +266,15 @@ class Judge:
         if main is not None:
             return awaits_first_start(main)
         # A renamed service must not prove itself against the old version of a service that it depends on.
-        is_rename = any(item.is_removed_last for item in self._release.services)
+        is_rename = bool(self._members.removed_last)
         return not (self._release.is_rollback or is_rename)
 
     def _port_holders(self, spec: ServiceSpec | None) -> list[str]:
         """Return the release's other services that have not released a port of `spec` yet."""
         if spec is None:
             return []
-        names = {member.name for member in changed_services(self._release) if not member.spared}
-        return sorted({item.spec.name for item, _ in port_holders(self._view, spec)} & names)
+        holders = {item.spec.name for item, _ in port_holders(self._view, spec)} & self._members.changed_names
+        return sorted(name for name in holders if not self._members.by_name[name].spared)
 
     def _of_removed(self, member: ReleasedService) -> Standing:
         record = next((item for item in self._release.removed if item.name == member.name), None)

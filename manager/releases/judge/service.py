@@ -42,6 +42,7 @@ from manager.rules import members
 from manager.rules.clients import is_switched, is_switching, listens, pool_move_of, tasks_with_pools
 from manager.rules.conditions import serving_tasks
 from manager.rules.images import last_fetch
+from manager.rules.release_contents import index_of
 from manager.rules.releases import count_of, has_same_settings, is_first, unpacked
 from manager.rules.sidecars import is_sidecar
 from manager.rules.stopped import is_stopped
@@ -158,7 +159,7 @@ class ServiceJudge:
     def _follows_a_stop(self) -> bool:
         """Return whether the new tasks have waited for the stop of old tasks, or of a removed service."""
         if self._member.action == Action.CREATE:
-            return any(item.conflict for item in self._release.services)
+            return bool(index_of(self._release).in_conflict)
         return self._member.was_stopped or self._config.order is UpdateOrder.STOP_FIRST
 
     def _needs_no_further_task(self) -> bool:

@@ -16,7 +16,8 @@ from manager.rules.constraints import matches
 from manager.rules.members import taken_nodes
 from manager.rules.nodes import is_usable
 from manager.rules.platforms import suits_image
-from manager.rules.releases import changed_services, unpacked
+from manager.rules.release_contents import index_of, sidecars_in
+from manager.rules.releases import unpacked
 from manager.rules.sidecars import shares_of, tasks_beside
 from manager.rules.tasks import example_task, has_old_sidecar, has_old_spec, in_order, is_live, replicas_of
 from manager.scheduler.dry_run import Demand
@@ -44,12 +45,13 @@ class GroupChange:
         self.release = release
         self.name = name
         wanted = unpacked(release.specs).wanted
-        sidecars = [other for other in wanted if other != name and main_name(wanted[other]) == name]
+        sidecars = sidecars_in(release, name)
         self.services = [_as_released(view, release, wanted[each]) for each in (name, *sidecars)]
         """The services as they will be stored, the main one first."""
         self.service = self.services[0]
         self.before = view.service_by_name(name)
-        self.members = [member for member in changed_services(release) if member.name in (name, *sidecars)]
+        members = index_of(release)
+        self.members = [members.by_name[each] for each in (*sidecars, name) if each in members.changed_names]
         self.runs_once = self.service.spec.mode.is_job or any(item.is_one_shot for item in self.members)
 
     @cached_property

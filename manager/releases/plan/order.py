@@ -46,7 +46,7 @@ def in_order(
         for other in dependencies.nearest(name, members):
             must_be_ready = is_safe or members[other].was_stopped
             graph.add(graph.awaits if must_be_ready else graph.after, name, other)
-        for other in sorted(members.keys() & member.after):
+        for other in sorted(members.keys() & set(member.after)):
             graph.add(graph.after, name, other)
     cron_jobs = [name for name in members if is_safe and settings_of(specs[name]).cron]
     for name, other in product(cron_jobs, sorted(one_shots)):

@@ -25,15 +25,14 @@ from manager.releases.plan.services import with_plans
 from manager.releases.restarts import left_off, restarted_specs
 from manager.routing.route_checks import with_route_ports
 from manager.rules.logins import login_of, with_login
+from manager.rules.release_contents import Specs, packed
 from manager.rules.releases import (
-    Specs,
     active_release,
     changed_services,
     count_of,
     is_first,
     is_same_spec,
     last_change,
-    packed,
     releases_of,
     restorable,
     services_of,

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from core.model import Release, ReleasedService, ServiceMode
 from core.model.releases import UpdatePlan
+from core.settings.releases import Method
 from manager.releases.plan.changes import GroupChange, main_name
 from manager.releases.plan.methods import method_for
 from manager.releases.plan.order import in_order
@@ -12,11 +13,15 @@ from manager.releases.plan.room import fitted
 from manager.releases.restarts import left_off
 from manager.rules.constraints import unmet_by_all
 from manager.rules.nodes import name_of_node
+from manager.rules.release_contents import index_of
 from manager.rules.releases import changed_services, unpacked
 from manager.rules.tasks import example_task
 from manager.scheduler.dry_run import Demand, why_no_node
 from manager.scheduler.memory import MemoryUse
 from manager.state.store import View
+
+_MAX_SWITCHES = 200
+"""Each switch stores the old tasks of all others, and all switch in one transaction."""
 
 
 def with_plans(view: View, release: Release, memory: MemoryUse) -> Release:
@@ -25,6 +30,8 @@ def with_plans(view: View, release: Release, memory: MemoryUse) -> Release:
     names = dict.fromkeys(main_name(wanted[item.name]) for item in changed_services(release) if item.name in wanted)
     changes = [GroupChange(view, release, name, memory) for name in names if name in wanted]
     wished = {change: replace(method_for(change), unplaceable=why_unplaceable(change)) for change in changes}
+    if sum(plan.method == Method.SWITCH for plan in wished.values()) > _MAX_SWITCHES:
+        wished = {change: _without_switch(plan) for change, plan in wished.items()}
     plans: dict[str, UpdatePlan] = {}
     for change, plan in fitted(view, release, wished, memory).items():
         plans |= {member.name: _of_sidecar(change, plan) for member in change.members}
@@ -45,6 +52,12 @@ def method_of(view: View, release: Release, member: ReleasedService) -> str:
     if release.watch is None or main_name(spec) != member.name:
         return ""
     return method_for(GroupChange(view, release, member.name)).method
+
+
+def _without_switch(plan: UpdatePlan) -> UpdatePlan:
+    if plan.method != Method.SWITCH:
+        return plan
+    return replace(plan, method=Method.BATCHES, why=f"the release changes over {_MAX_SWITCHES} servers", key="")
 
 
 def _of_sidecar(change: GroupChange, plan: UpdatePlan) -> UpdatePlan:
@@ -76,8 +89,8 @@ def _unmet_constraints(change: GroupChange) -> Iterator[str]:
 
 def _in_order_of_turns(view: View, release: Release) -> Release:
     """Return the release with each service after those that it follows."""
-    changed = changed_services(release)
-    kept = [member for member in release.services if member not in changed]
-    changed = [replace(item, after=(*item.after, *item.plan.follows)) if item.plan else item for item in changed]
+    own = index_of(release)
+    kept = [member for member in release.services if member.name not in own.changed_names]
+    changed = [replace(item, after=(*item.after, *item.plan.follows)) if item.plan else item for item in own.changed]
     members = in_order(view, changed, unpacked(release.specs).wanted, is_safe=True)
     return replace(release, services=(*members, *kept))

@@ -14,7 +14,7 @@ from pyswarm.client.compose.services import service_body
 from pyswarm.client.deployment.safe_defaults import stated_updates, with_chosen_order, with_safe_defaults
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.releases import read_wanted_service
-from pyswarm.daemon.wire.service import read_service_spec
+from pyswarm.daemon.wire.service import read_service_spec, show_service_spec
 from tests.support.servers.versions import unpack_last_release
 
 pytestmark = pytest.mark.slow

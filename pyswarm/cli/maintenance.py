@@ -2,7 +2,6 @@
 
 import click
 
-from core.levels import LEVEL_0_5
 from pyswarm.cli.output.printing import print_text, print_warnings
 from pyswarm.cli.parsing.commands import Group, command
 from pyswarm.cli.stack.flags import stack_argument
@@ -24,7 +23,6 @@ maintenance = Group(
 @click.option("--allow", multiple=True, metavar="ADDRESS", help="Still serve this address or network (repeatable).")
 @click.pass_obj
 def start(client: Client, stack: str, allow: tuple[str, ...]) -> None:
-    client.require_level(LEVEL_0_5, "`pyswarm maintenance`")
     client.post(f"{path_to('/pyswarm/stacks', stack)}/maintenance-on", {"Allow": allow})
     exception = f", except for {', '.join(allow)}" if allow else ""
     print_text(f"The routes of {stack} are in maintenance{exception}. To end it: pyswarm maintenance off {stack}")
@@ -37,6 +35,5 @@ def start(client: Client, stack: str, allow: tuple[str, ...]) -> None:
 @stack_argument
 @click.pass_obj
 def end(client: Client, stack: str) -> None:
-    client.require_level(LEVEL_0_5, "`pyswarm maintenance`")
     client.post(f"{path_to('/pyswarm/stacks', stack)}/maintenance-off", {})
     print_text(f"The routes of {stack} are open.")

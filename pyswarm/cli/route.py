@@ -12,7 +12,6 @@ from pyswarm.cli.parsing.commands import Group, command
 from pyswarm.cli.parsing.options import filter_option, filters_of, format_option, no_trunc_option
 from pyswarm.cli.parsing.short_names import with_full_names
 from pyswarm.client.connection import ApiPath, Client
-from pyswarm.client.errors import OperationFailed, unless_not_found
 from pyswarm.client.formatting import ellipsis, natural_sort_key, seconds_of
 from pyswarm.client.texts.findings import PROGRESS, problems_in
 from pyswarm.client.texts.routes import options_text
@@ -48,8 +47,6 @@ def list_routes(
     client: Client, filters: tuple[tuple[str, str], ...], template: str, no_trunc: bool, quiet: bool
 ) -> None:
     found = read_routes(client, filters_of(with_full_names(client, filters)))
-    if found is None:
-        raise OperationFailed(f"the daemon at {client.host} has no routes: update pyswarm, and restart the daemon")
     found.sort(key=lambda item: natural_sort_key(item["Key"]))
     now, is_short = time.time(), _LISTING.is_table(template, quiet) and not no_trunc
     listing = _WITH_OPTIONS if any(map(options_text, found)) else _LISTING
@@ -58,9 +55,9 @@ def list_routes(
         print_route_problems(found)
 
 
-def read_routes(client: Client, filters: Mapping[str, object]) -> list[api.Route] | None:
-    """Return the routes that match the filters, or None if the daemon is too old to have routes."""
-    return unless_not_found(lambda: client.get(ApiPath[list[api.Route]]("/pyswarm/routes"), {"filters": filters}))
+def read_routes(client: Client, filters: Mapping[str, object]) -> list[api.Route]:
+    """Return the routes that match the filters."""
+    return client.get(ApiPath[list[api.Route]]("/pyswarm/routes"), {"filters": filters})
 
 
 def print_route_problems(routes: Iterable[api.Route]) -> None:

@@ -7,7 +7,6 @@ from typing import Literal, NamedTuple, cast
 
 import click
 
-from core.levels import LEVEL_0_4
 from core.settings.teams import RESOURCES, ROOT_EXCEPTIONS
 from core.units import format_size
 from pyswarm.cli.output.printing import Listing, inspect_each, print_listing, print_text, print_warnings, remove_each
@@ -110,7 +109,6 @@ def _list_option(name: str, text: str) -> click.Option:
 @click.argument("name")
 @click.pass_obj
 def create(client: Client, /, name: str, **given: _Given) -> None:
-    client.require_level(LEVEL_0_4, "teams")
     empty = cast("api.TeamSpec", {"Name": name, "Quota": {}, "Limits": {}})
     spec = _changed(empty, given)
     client.post(f"{TEAMS}/create", spec)
@@ -193,7 +191,6 @@ def _report(client: Client, spec: api.TeamSpec, objects: Mapping[str, list[str]]
 
 
 def _details(client: Client, name: str) -> api.TeamDetails:
-    client.require_level(LEVEL_0_4, "teams")
     usage = client.get(ApiPath[api.TeamUsage](f"{path_to(TEAMS, name)}/usage"))
     stored = client.get(ApiPath[api.Team](path_to(TEAMS, name)))
     return {**stored, **usage}
@@ -209,7 +206,6 @@ def _row(found: api.TeamDetails) -> Row:
 @options.listing_flags
 @click.pass_obj
 def list_teams(client: Client, filters: tuple[tuple[str, str], ...], template: str, quiet: bool) -> None:
-    client.require_level(LEVEL_0_4, "teams")
     teams = client.get(TEAMS, {"filters": options.filters_of(filters)})
     names = sorted(item["Spec"]["Name"] for item in teams)
     rows = [_row(_details(client, name)) for name in names]
@@ -247,5 +243,4 @@ def _pretty(found: api.TeamDetails) -> Iterator[str]:
 @_names_argument
 @click.pass_obj
 def remove(client: Client, names: tuple[str, ...]) -> None:
-    client.require_level(LEVEL_0_4, "teams")
     remove_each(client, TEAMS, names)

@@ -12,9 +12,8 @@ from io import BufferedReader, BytesIO
 from typing import TYPE_CHECKING, BinaryIO, Literal, Protocol, TypeVar, cast, overload, runtime_checkable
 from urllib.parse import quote
 
-from core.docker.log_frames import END_MARKS_HEADER
 from core.errors import FailedPrecondition, InvalidArgument, PyswarmError, Unavailable
-from core.levels import FIRST, LEVEL_0_7
+from core.levels import LEVEL
 from pyswarm.client.errors import ApiError, CannotConnect, ConnectionLost
 from pyswarm.client.failover import Effect, Failover
 from pyswarm.client.reads import ApiPath as ApiPath
@@ -62,9 +61,9 @@ class Client:
     A remote client logs in at its first call, and stays logged in until `close`. With `may_prompt`, ssh may then ask
     for a password. `timeout` limits each operation on a local socket, in seconds.
 
-    Raises CannotConnect if no daemon listens, FailedPrecondition if the socket cannot be used, and ApiError for an
-    error status. Raises Unavailable for a broken connection or a response that is not JSON, and TimedOut at
-    the end of `limit`. pyswarm.client.failover says when a request is repeated.
+    Raises CannotConnect if no daemon listens, FailedPrecondition if the socket cannot be used or the daemon has an
+    earlier version, and ApiError for an error status. Raises Unavailable for a broken connection or a response that is
+    not JSON, and TimedOut at the end of `limit`. pyswarm.client.failover says when a request is repeated.
     """
 
     def __init__(
@@ -84,12 +83,17 @@ class Client:
         self._version = version
         self._timeout = timeout
         self._is_checked = False
-        self._level = FIRST
-        self._level_read_at: int | None = None
-        """The `interruptions` at that time. After a further one, another version may respond."""
+        self._accepts_older_daemon = False
         self.limit = self._tunnel.limit if self._tunnel else TimeLimit()
         self._failover = Failover(self._tunnel, self.limit)
         self._remembered = Remembered()
+
+    def accept_older_daemon(self) -> None:
+        """Do not refuse a daemon of an earlier version. Only what an upgrade needs may call this.
+
+        Such a daemon lacks newer paths and keys, and ignores newer fields of requests.
+        """
+        self._accepts_older_daemon = True
 
     def wait_through_outages(self, warn: Callable[[str], None], seconds: float = RESTART_TIMEOUT) -> None:
         """Repeat requests from now on while the daemon restarts or has no leader, and limit outages to `seconds`."""
@@ -165,23 +169,11 @@ class Client:
             return False
         return True
 
-    def feature_level(self) -> int:
-        """Return the daemon's feature level (core.levels). Daemons below level 5 do not report it."""
-        self._check_engine()
-        if self._level_read_at != self.interruptions:
-            self._note_level(self._failover.run(self._ping, Effect.READ))
-        return self._level
-
     def daemon_time(self) -> float:
         """Return the time on the daemon's clock, in whole seconds since 1970."""
         from email.utils import parsedate_to_datetime
 
         return parsedate_to_datetime(self.header("/_ping", {}, "Date")).timestamp()
-
-    def require_level(self, level: int, what: str) -> None:
-        """Raise FailedPrecondition if the daemon is too old for `what`."""
-        if self.feature_level() < level:
-            raise FailedPrecondition(f"the daemon at {self.host} is too old for {what}: run `pyswarm node upgrade`")
 
     def remembering(self) -> AbstractContextManager[None]:
         """Return a block in which a repeated GET request gets the first response again. Do not poll in it.
@@ -197,14 +189,12 @@ class Client:
         """Send the reads in one request, and remember their responses and errors for the calls that follow.
 
         It only saves round trips: a call without such a response sends its own request. This happens outside
-        `remembering`, with daemons up to version 0.6.0, and if the batch fails. If the daemon refuses the read `guard`,
-        it leaves out the others, so that the audit trail gets only one line.
+        `remembering`, and if the batch fails. If the daemon refuses the read `guard`, it leaves out the others, so that
+        the audit trail gets only one line.
         """
         if not self._remembered.is_on:
             return
         self._check_engine()
-        if self._level < LEVEL_0_7:
-            return
         wanted = {self._key_of(read): read for read in ([guard, *reads] if guard else reads)}
         keys = [key for key in wanted if self._remembered.find(key) is None][:MOST_READS]
         if len(keys) < 2:
@@ -319,7 +309,7 @@ class Client:
         response = self._send("POST", path, None, json.dumps(body), headers, Effect.CHANGE)
         reader, response.fp = response.fp, BufferedReader(BytesIO())  # keep `reader` open when `response` is deleted
         writer = socket.socket(fileno=os.dup(reader.fileno()))
-        return RawStream(writer, reader, has_end_marks=END_MARKS_HEADER in response.headers)
+        return RawStream(writer, reader)
 
     def open_raw(self) -> socket.socket:
         """Return a connection to the daemon on which the caller speaks HTTP."""
@@ -422,17 +412,27 @@ class Client:
         return f"/{self._version}{target_of(path, query)}"
 
     def _check_engine(self) -> None:
-        """Raise FailedPrecondition if another engine listens on the socket."""
+        """Raise FailedPrecondition if another engine, or a daemon of an earlier version, listens on the socket."""
         if self._is_checked:
             return
         greeting = self._failover.run(self._first_greeting, Effect.READ)
-        self._note_level(greeting)
         if name := _OTHER_ENGINES.get(greeting.server):
             raise FailedPrecondition(
                 f"{self.host} is the socket of {name}, not of the pyswarm daemon, which listens on "
                 f"unix://{DEFAULT_SOCKET} by default: correct --host or {HOST_VARIABLE}"
             )
+        self._refuse_older_daemon(greeting)
         self._is_checked = True
+
+    def _refuse_older_daemon(self, greeting: Greeting) -> None:
+        if greeting.server != "pyswarm" or greeting.level >= LEVEL or self._accepts_older_daemon:
+            return
+        version = f"pyswarm {greeting.version}" if greeting.version else "a version of pyswarm"
+        outcome = "Earlier steps of this command may have taken effect" if self._is_checked else "Nothing was changed"
+        raise FailedPrecondition(
+            f"the daemon at {self.host} runs {version}, which is older than this command. {outcome}. "
+            "Run `pyswarm node upgrade`, or use the command of the daemon's version."
+        )
 
     def _first_greeting(self) -> Greeting:
         """Return what the daemon says about itself. A tunnel may have learnt that at its login."""
@@ -444,9 +444,6 @@ class Client:
     def _ping(self) -> Greeting:
         response, _ = self._fetch("GET", "/_ping")
         return greeting_in(response)
-
-    def _note_level(self, greeting: Greeting) -> None:
-        self._level, self._level_read_at = greeting.level, self.interruptions
 
     def _exchange(
         self, connection: UnixConnection, method: str, target: str, body: Body, headers: Headers
@@ -480,7 +477,10 @@ class Client:
 
     def _connect(self) -> UnixConnection:
         if self._tunnel is not None:
-            return self._tunnel.connect()
+            connection = self._tunnel.connect()
+            if self._is_checked and (greeting := self._tunnel.greeting):
+                self._refuse_older_daemon(greeting)  # the tunnel may have gone on with another manager
+            return connection
         connection = UnixConnection(self.socket_path, self._timeout)
         try:
             connection.connect()

@@ -54,11 +54,8 @@ def output_of(client: Client, container: str, options: Mapping[str, object], dat
 def _send(connection: RawStream, data: Iterable[bytes]) -> None:
     try:
         for part in filter(None, data):
-            connection.writer.sendall(framed(STDIN, part) if connection.has_end_marks else part)
-        if connection.has_end_marks:
-            connection.writer.sendall(framed(STDIN, b""))
-        else:
-            connection.writer.shutdown(socket.SHUT_WR)
+            connection.writer.sendall(framed(STDIN, part))
+        connection.writer.sendall(framed(STDIN, b""))
     except ConnectionError:
         pass  # the command has ended, and its exit code has the result
     except BaseException:
@@ -74,8 +71,7 @@ def _receive(connection: RawStream) -> Iterator[tuple[int, bytes]]:
                 if frame == END_OF_OUTPUT:
                     return
                 yield frame
-    if connection.has_end_marks or frames.pending:
-        raise ConnectionLost("lost the connection to the container, so the data may be incomplete")
+    raise ConnectionLost("lost the connection to the container, so the data may be incomplete")
 
 
 def _cut(connection: RawStream) -> None:

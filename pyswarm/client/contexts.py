@@ -189,7 +189,9 @@ class Contexts:
         """Raise PyswarmError unless the daemon is a working manager of the cluster that the context has used so far."""
         from pyswarm.client.ssh.tunnel import FAILOVER_TIMEOUT
 
-        cluster = Client(f"unix://{socket_path}", timeout=2 * FAILOVER_TIMEOUT).get("/swarm")["ID"]
+        client = Client(f"unix://{socket_path}", timeout=2 * FAILOVER_TIMEOUT)
+        client.accept_older_daemon()  # the command's own client decides that
+        cluster = client.get("/swarm")["ID"]
         last_host, last_cluster = self._last(name)
         if last_cluster not in ("", cluster):
             raise FailedPrecondition(

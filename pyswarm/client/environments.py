@@ -2,10 +2,8 @@
 
 from collections.abc import Mapping, Sequence
 
-from core.levels import LEVEL_0_6
 from core.words import shortened
 from pyswarm.client.connection import ApiPath, Client, path_to
-from pyswarm.client.errors import FORBIDDEN, NOT_FOUND, ApiError
 from pyswarm.client.reads import Read
 from pyswarm.common import api
 
@@ -15,13 +13,8 @@ def stored_variables(client: Client, stack: str) -> dict[str, str]:
 
 
 def environment_of(client: Client, stack: str, intent: str = "") -> api.Environment:
-    """Return the variables; none for an older daemon. `intent` names a refusal in the audit trail, such as `deploy`."""
-    try:
-        return client.ask(variables_read(stack, intent))
-    except ApiError as error:
-        if error.status == NOT_FOUND or (error.status == FORBIDDEN and client.feature_level() < LEVEL_0_6):
-            return api.Environment(Variables={})
-        raise
+    """Return the variables. `intent` names a refusal in the audit trail, such as `deploy`."""
+    return client.ask(variables_read(stack, intent))
 
 
 def undeployed_text(environment: api.Environment) -> str:
@@ -38,7 +31,6 @@ def variables_read(stack: str, intent: str) -> Read[api.Environment]:
 def change_variables(
     client: Client, stack: str, values: Mapping[str, str], unset: Sequence[str] = (), overwrites: bool = True
 ) -> None:
-    client.require_level(LEVEL_0_6, "`pyswarm env`")
     client.post(variables_path(stack), {"Set": values, "Unset": unset, "Overwrite": overwrites})
 
 

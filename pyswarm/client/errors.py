@@ -14,7 +14,6 @@ from core.errors import (
     Unavailable,
 )
 from pyswarm.client.formatting import with_own_commands
-from pyswarm.client.older_errors import kind_from, service_from
 
 BAD_REQUEST = 400
 UNAUTHORIZED = 401
@@ -36,16 +35,16 @@ class ApiError(PyswarmError):
         self.reason = with_own_commands(reason)
         super().__init__(DAEMON_PREFIX + self.reason)
         self.status = status
-        self._kind = header(KIND_HEADER) or kind_from(reason)
-        self.service = header(SERVICE_HEADER) or service_from(reason)
+        self._kind = header(KIND_HEADER) or ""
+        self.service = header(SERVICE_HEADER) or ""
         self.invites_retry = header(RETRY_HEADER) is not None
-        """Whether the request has changed nothing, and may soon succeed. Daemons up to 0.4.0 do not say so."""
+        """Whether the request has changed nothing, and may soon succeed."""
         self.follows_unknown_outcome = False
         """Whether the request was a repetition, and the first one may have made the change."""
 
     @property
     def kind(self) -> str:
-        """Empty for an unknown path, and for most errors of earlier versions."""
+        """Empty for an unknown path."""
         return self._kind
 
     @property

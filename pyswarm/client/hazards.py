@@ -2,35 +2,21 @@
 
 from collections.abc import Callable, Sequence
 
-from core.levels import LEVEL_0_5
 from core.settings.releases import Action
 from pyswarm.client.connection import ApiPath, Client
-from pyswarm.client.errors import FORBIDDEN, NOT_FOUND, ApiError, fail_if
-from pyswarm.client.older_hazards import hazards_in_client
+from pyswarm.client.errors import fail_if
 from pyswarm.client.reads import Read
 from pyswarm.common import api
 
 HAZARDS = ApiPath[list[api.Hazard]]("/pyswarm/hazards")
-_UNKNOWN_ROUTE = (NOT_FOUND, FORBIDDEN)
-"""The statuses with which daemons up to version 0.4.0 respond to an admin and to a team's user."""
 
 
 def hazards_of(client: Client, proposal: api.Proposal) -> list[api.Hazard]:
-    """Return the hazards of a change. If the daemon is too old to judge it, return the few that the client finds."""
-    try:
-        return client.ask(hazards_read(proposal))
-    except ApiError as error:
-        if not _is_too_old(client, error):
-            raise
-    return hazards_in_client(client, proposal)
+    return client.ask(hazards_read(proposal))
 
 
 def hazards_read(proposal: api.Proposal) -> Read[list[api.Hazard]]:
     return Read(HAZARDS, body=proposal)
-
-
-def _is_too_old(client: Client, error: ApiError) -> bool:
-    return error.status in _UNKNOWN_ROUTE and client.feature_level() < LEVEL_0_5
 
 
 def check_change(client: Client, proposal: api.Proposal, warn: Callable[[str], None]) -> None:
@@ -40,8 +26,7 @@ def check_change(client: Client, proposal: api.Proposal, warn: Callable[[str], N
 
 def check_leaving(client: Client, warn: Callable[[str], None]) -> None:
     """Report what it means for data if the daemon's node leaves its cluster."""
-    if client.feature_level() >= LEVEL_0_5:
-        report(client.get(ApiPath[list[api.Hazard]](f"{HAZARDS}/leave")), warn)
+    report(client.get(ApiPath[list[api.Hazard]](f"{HAZARDS}/leave")), warn)
 
 
 def report(hazards: Sequence[api.Hazard], warn: Callable[[str], None]) -> None:

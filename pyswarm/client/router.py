@@ -2,8 +2,6 @@
 
 from collections.abc import Mapping
 
-from core.errors import FailedPrecondition
-from core.levels import LEVEL_0_3
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.common import api
 
@@ -11,9 +9,6 @@ ROUTER = ApiPath[api.Router]("/pyswarm/router")
 
 
 def read_router(client: Client) -> api.Router:
-    """Return the router. Raises FailedPrecondition if the daemon's version has none."""
-    if client.feature_level() < LEVEL_0_3:
-        raise FailedPrecondition("the daemon's version of pyswarm has no router: update pyswarm on the managers")
     return client.get(ROUTER)
 
 

@@ -12,8 +12,6 @@ class RawStream(NamedTuple):
 
     writer: socket.socket
     reader: BufferedReader
-    has_end_marks: bool = False
-    """Whether the response has END_MARKS_HEADER. Daemons up to 0.4.0 do not send it."""
 
 
 class Duplex:

@@ -9,7 +9,7 @@ from contextlib import closing, suppress
 from time import monotonic
 from typing import TYPE_CHECKING, NamedTuple
 
-from core.levels import FIRST, LEVEL_HEADER
+from core.levels import LEVEL_HEADER
 
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer, WriteableBuffer
@@ -25,12 +25,16 @@ class Greeting(NamedTuple):
 
     server: str
     """The program's name, without its version."""
+    version: str
+    """Empty if it is unknown."""
     level: int
-    """The feature level (core.levels)."""
+    """The feature level (core.levels); 0 if the server names none, like daemons before version 0.3.0."""
 
 
 def greeting_in(ping: http.client.HTTPResponse) -> Greeting:
-    return Greeting(ping.getheader("Server", "").partition("/")[0], int(ping.getheader(LEVEL_HEADER, FIRST)))
+    product = ping.getheader("Server", "").partition(" ")[0]
+    server, _, version = product.partition("/")
+    return Greeting(server, version, int(ping.getheader(LEVEL_HEADER, 0)))
 
 
 class ResponseCut(ConnectionError):

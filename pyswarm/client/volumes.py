@@ -1,7 +1,4 @@
-"""Looks up the volumes of services, stacks and nodes.
-
-A daemon of an earlier version lacks these API calls. The functions then find nothing.
-"""
+"""Looks up the volumes of services, stacks and nodes."""
 
 from collections.abc import Iterable, Sequence
 
@@ -9,7 +6,6 @@ from core.settings.labels import STACK
 from core.settings.stacks import is_in_stack
 from core.settings.volumes import Policy
 from pyswarm.client.connection import ApiPath, Client, path_to
-from pyswarm.client.errors import unless_not_found
 from pyswarm.client.inputs.mounts import named_volumes
 from pyswarm.client.reads import Read
 from pyswarm.common import api
@@ -19,24 +15,22 @@ VOLUMES = ApiPath[list[api.Volume]]("/pyswarm/volumes")
 
 def volumes_on(client: Client, node_id: str) -> list[api.Volume]:
     """Return the volumes that are bound to the node."""
-    found = unless_not_found(lambda: client.get(VOLUMES, {"filters": {"node": {node_id: True}}})) or ()
+    found = client.get(VOLUMES, {"filters": {"node": {node_id: True}}})
     return [volume for volume in found if volume["NodeID"] == node_id and volume["Placement"] != Policy.ANY]
 
 
 def volumes_used_by(client: Client, services: Sequence[api.Service]) -> list[api.Volume]:
     """Return the named volumes of the services, bound or not."""
     names = {service["Spec"]["Name"]: True for service in services if named_volumes(service["Spec"])}
-    found = (
-        unless_not_found(lambda: client.get(VOLUMES, {"filters": {"service": names}, "all": True})) if names else None
-    )
-    return [volume for volume in found or () if names.keys() & volume["Services"]]
+    found = client.get(VOLUMES, {"filters": {"service": names}, "all": True}) if names else []
+    return [volume for volume in found if names.keys() & volume["Services"]]
 
 
 def volumes_of_stack(client: Client, stack: str, services: Sequence[api.Service]) -> list[api.Volume]:
     """Return the volumes of the stack's services, and its bound volumes that no service uses any more."""
     used = volumes_used_by(client, services)
-    labelled = unless_not_found(lambda: client.get(VOLUMES, {"filters": {"label": {f"{STACK}={stack}": True}}}))
-    return [*used, *(volume for volume in labelled or () if not volume["Services"])]
+    labelled = client.get(VOLUMES, {"filters": {"label": {f"{STACK}={stack}": True}}})
+    return [*used, *(volume for volume in labelled if not volume["Services"])]
 
 
 def placement_reads(specs: Iterable[api.ServiceSpec]) -> list[Read[api.VolumeNotes]]:

@@ -7,14 +7,12 @@ from dataclasses import replace
 from typing import TypeVar
 
 from core.errors import FailedPrecondition, InvalidArgument, NotFound
-from core.levels import LEVEL_0_5
 from core.settings.autoscale import LABEL as AUTOSCALE
 from core.settings.autoscale import parse_range
 from core.settings.cron import PAUSED
 from core.settings.labels import STACK
 from core.settings.volumes import MOVE_ON_DRAIN, Policy, Sharing, settings_of
 from core.words import pluralize
-from pyswarm.client.connection import ApiPath
 from pyswarm.client.workloads import main_of, with_kept_count
 from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster
@@ -31,7 +29,6 @@ from pyswarm.dashboard.views.volume_table import volumes_of
 from pyswarm.dashboard.volume_actions import plan_for_volume
 
 _IMAGE = re.compile(r"[a-zA-Z0-9][\w.:/@-]{0,999}", re.ASCII)
-_SWARM = ApiPath[api.Swarm]("/swarm")
 _MAX_DIGITS = 7
 _MAX_EXPLAINED = 20
 _MAX_NAMED = 5
@@ -43,8 +40,6 @@ def reads_for_plan(cluster: Cluster, request: Mapping[str, object]) -> list[str]
     """Return the paths of API calls whose responses `plan` needs."""
     if request.get("collection") == "stacks":
         return [releases_path(str(request.get("id")))]
-    if request.get("action") == "restart":
-        return [_SWARM]
     if request.get("action") != "drain":
         return []
     node_id = str(request.get("id"))
@@ -174,10 +169,8 @@ def _restart(cluster: Cluster, service: api.Service, value: str) -> Plan:
 def _stack_for_restart(cluster: Cluster, service: api.Service) -> str:
     """Return the service's stack; empty if a release cannot restart the service."""
     stack = (service["Spec"].get("Labels") or {}).get(STACK, "")
-    swarm = cluster.response(_SWARM)
-    is_too_old = swarm is not None and swarm.get("FeatureLevel", 0) < LEVEL_0_5
     runs_once = "JobStatus" in service or cluster.status_of(service)["Phase"] == "complete"
-    return "" if is_too_old or runs_once or not service["Spec"]["Name"].startswith(f"{stack}_") else stack
+    return "" if runs_once or not service["Spec"]["Name"].startswith(f"{stack}_") else stack
 
 
 def _roll_back(cluster: Cluster, service: api.Service, value: str) -> Plan:

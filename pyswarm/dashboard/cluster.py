@@ -36,8 +36,6 @@ class Cluster:
     """Maps a service's image, with its tag and digest, to the digest that the tag has in its registry now."""
     own_id: str = ""
     """The ID of the node whose daemon the dashboard calls."""
-    has_findings: bool = True
-    """False if the daemon has version 0.3.0 or earlier, which lists neither statuses nor findings."""
     is_complete: bool = False
     """Whether everything was read at least once."""
     lost_at: float | None = None

@@ -27,8 +27,6 @@ ALLOWED = {
     "pyswarm/client/errors.py": _LAYOUT,
     "pyswarm/client/formatting.py": _LAYOUT,
     "pyswarm/client/hosts/shell.py": _FOREIGN,
-    "pyswarm/client/older_errors.py": "for daemons of version 0.3.0",
-    "pyswarm/client/older_fields.py": "for daemons of earlier versions",
     "pyswarm/client/registry_auth.py": _FOREIGN,
     "pyswarm/daemon/access/issuers.py": _FOREIGN,
     "pyswarm/client/ssh/dialer.py": _FOREIGN,

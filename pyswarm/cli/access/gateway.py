@@ -6,7 +6,6 @@ from pathlib import Path
 import click
 
 from core.errors import PyswarmError
-from core.levels import LEVEL_0_4
 from core.ports import GATEWAY_PORT
 from core.settings.acme import has_consent
 from core.settings.routes import is_internal
@@ -56,7 +55,6 @@ def enable(
 ) -> None:
     if terminal and no_terminal:
         raise click.UsageError("--terminal and --no-terminal exclude each other")
-    client.require_level(LEVEL_0_4, "the gateway")
     body = {"Host": host, "Port": port, "OIDCIssuer": oidc_issuer, "OIDCClientID": oidc_client_id}
     if oidc_issuer == "":
         body |= {"OIDCClientID": "", "OIDCClientSecret": ""}
@@ -117,14 +115,12 @@ def _terminal_files(path: str | None) -> bytes:
 @inspect_format_option
 @click.pass_obj
 def inspect(client: Client, template: str) -> None:
-    client.require_level(LEVEL_0_4, "the gateway")
     print_inspected([client.get(GATEWAY)], template)
 
 
 @command("disable", "Close the gateway and its connections. Teams, users and tokens stay. SSH keeps working.")
 @click.pass_obj
 def disable(client: Client) -> None:
-    client.require_level(LEVEL_0_4, "the gateway")
     if client.gateway is not None:
         raise click.ClickException("this would lock you out: run it through SSH, or on a manager")
     client.delete(GATEWAY)

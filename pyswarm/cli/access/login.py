@@ -9,7 +9,6 @@ from contextlib import suppress
 import click
 
 from core.errors import FailedPrecondition, InvalidArgument, PyswarmError, Unauthenticated
-from core.levels import LEVEL_0_5
 from pyswarm.cli.context import select_context
 from pyswarm.cli.output.printing import Listing, print_listing, print_text
 from pyswarm.cli.output.template import Row
@@ -75,7 +74,6 @@ def whoami(client: Client, tokens: bool) -> None:
 def _gateway_login(client: Client) -> api.Login:
     if client.gateway is None:
         raise FailedPrecondition("only users of a gateway have tokens: see `pyswarm user inspect` and `user revoke`")
-    client.require_level(LEVEL_0_5, "the list of your own tokens")
     return client.gateway
 
 

@@ -5,7 +5,6 @@ from collections.abc import Sequence
 import click
 
 from core.errors import InvalidArgument
-from core.levels import LEVEL_0_4, LEVEL_0_5
 from core.model import TeamSpec
 from core.settings.teams import Access, owns, parse_grant, stack_of
 from pyswarm.cli.access.gateway import GATEWAY, USERS
@@ -78,7 +77,6 @@ def add(
     claims: tuple[str, ...],
     no_invitation: bool,
 ) -> None:
-    client.require_level(LEVEL_0_4, "users")
     link = client.get(GATEWAY)["Link"]
     spec = {"Name": name, "Grants": grants, "Email": email, "Issuer": issuer, "Claims": mapping(claims)}
     if subject:
@@ -96,7 +94,6 @@ def add(
 
 def _account(client: Client, subject: str) -> str:
     """Return the subject with the present provider's issuer, so that it names nobody at a later provider."""
-    client.require_level(LEVEL_0_5, "--subject")
     issuer = client.get(GATEWAY)["OIDCIssuer"]
     if not issuer:
         raise InvalidArgument("--subject needs a provider: run `pyswarm gateway enable` with --oidc-issuer first")
@@ -186,7 +183,6 @@ def update(
 @listing_flags
 @click.pass_obj
 def list_users(client: Client, filters: tuple[tuple[str, str], ...], template: str, quiet: bool) -> None:
-    client.require_level(LEVEL_0_4, "users")
     found = client.get(USERS, {"filters": filters_of(filters)})
     found.sort(key=lambda item: natural_sort_key(item["Spec"]["Name"]))
     print_listing(_LISTING, list(map(_row, found)), template, quiet)

@@ -13,7 +13,6 @@ from core.docker.image_cache import is_replaceable
 from core.docker.images import engine_name
 from core.errors import WRONG_PASSPHRASE
 from core.files import sync_folder
-from core.levels import LEVEL_0_3
 from core.settings.volumes import parse_backup
 from core.words import pluralize, shortened
 from pyswarm.cli.cluster.options import advertise_option, listen_option
@@ -21,11 +20,12 @@ from pyswarm.cli.cluster.swarm import STDIN, ensure_daemon, print_how_to_join
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.volume.waiting import run_on_target
 from pyswarm.client.connection import ApiPath, Client
-from pyswarm.client.errors import ApiError
+from pyswarm.client.errors import ApiError, unless_not_found
 from pyswarm.client.inputs.files import read_line, read_text
 from pyswarm.common import api
 
 _HEADER = "X-Pyswarm-Passphrase"
+_IMAGES = ApiPath[list[api.Image]]("/pyswarm/images")
 
 _LONGEST_LIST = 1000
 LOST_TOKENS = (
@@ -54,6 +54,7 @@ passphrase_option = click.option(
 @click.option("--with-images", is_flag=True, help="Include the images and files of projects that the cluster stores.")
 @click.pass_obj
 def backup(client: Client, file: Path | None, passphrase_file: str, force: bool, with_images: bool) -> None:
+    client.accept_older_daemon()
     if file is None:
         plan = parse_backup(client.get("/swarm")["Spec"].get("Backup") or "off")
         if plan is None or passphrase_file or force:
@@ -121,7 +122,7 @@ def restore(client: Client, file: Path, passphrase_file: str, advertise_addr: st
 
 def _own_images(client: Client) -> list[api.Image]:
     """Return the images that only users can replace."""
-    images = client.get(ApiPath[list[api.Image]]("/pyswarm/images")) if client.feature_level() >= LEVEL_0_3 else ()
+    images = unless_not_found(client.get, _IMAGES) or ()  # `backup` also serves daemons that store no images
     return [image for image in images if not is_replaceable(image["Labels"])]
 
 

@@ -8,7 +8,6 @@ from collections.abc import Callable, Iterator
 import click
 
 from core.host_port import parse_host_port
-from core.levels import LEVEL_0_7
 from core.model.node_addresses import is_public
 from core.model.tunnels import ENCRYPT_COMMAND, PORT
 from core.settings.network_options import is_encrypted
@@ -48,8 +47,6 @@ def convert_networks(client: Client, is_confirmed: bool) -> None:
     """Encrypt the cluster's networks, or follow a conversion that runs. Raises ClickException if the check fails."""
     swarm = client.get("/swarm")
     if not swarm["Spec"].get("EncryptNetworks") and not _is_converting(swarm):
-        if client.feature_level() < LEVEL_0_7:
-            raise click.ClickException("this needs pyswarm 0.7 or later on all nodes: run `pyswarm node upgrade`")
         print_text(_ANNOUNCEMENT, err=True)
         if not is_confirmed and _may_ask():
             click.confirm("Continue?", default=True, abort=True, err=True)

@@ -9,7 +9,6 @@ from pathlib import Path
 import click
 
 from core.errors import InvalidArgument, OldClusterAnswers
-from core.levels import LEVEL_0_4
 from core.settings import backup_credentials
 from core.units import format_size
 from core.words import pluralize, shortened
@@ -125,7 +124,6 @@ def _read_credentials(source: str, yes: bool) -> str:
 
 def _start(client: Client, request: dict[str, object], yes: bool) -> list[str]:
     """Show the plan, and start the cluster. Return the names of the volumes that it restores."""
-    client.require_level(LEVEL_0_4, "`pyswarm recover`")
     plan = client.post(ApiPath[api.RecoveryPlan]("/pyswarm/recovery/plan"), request)
     print_text("\n".join(_described(plan, not request["WithoutVolumes"], time.time())))
     if plan["Answering"] and not request["Trial"]:

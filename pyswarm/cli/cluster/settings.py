@@ -2,7 +2,6 @@
 
 import click
 
-from core.levels import LEVEL_0_4, LEVEL_0_5
 from core.settings import releases
 from core.settings.volumes import Policy
 from pyswarm.cli.parsing.commands import F, FlagValue
@@ -16,7 +15,6 @@ from pyswarm.cli.parsing.options import (
     Choice,
     Parsed,
 )
-from pyswarm.client.connection import Client
 from pyswarm.common import api
 from pyswarm.common.json_objects import put_at
 
@@ -114,15 +112,8 @@ def setting_options(function: F) -> F:
     return function
 
 
-def with_settings(client: Client, spec: api.ClusterSpec, given: dict[str, FlagValue]) -> api.ClusterSpec:
+def with_settings(spec: api.ClusterSpec, given: dict[str, FlagValue]) -> api.ClusterSpec:
     """Write the settings that are not None into `spec`, and return it."""
-    if (given["release_policy"] == releases.SAFE or given["release_history"]) and client.feature_level() < LEVEL_0_4:
-        raise click.ClickException("the daemon has no releases: update pyswarm, and restart the daemon")
-    for name in ("log_limit", "backup", "backup_check"):
-        if given[name] is not None:
-            client.require_level(LEVEL_0_4, f"--{name.replace('_', '-')}")
-    if given["node_grace_period"] is not None:
-        client.require_level(LEVEL_0_5, "--node-grace-period")
     for name, _, section, field, _ in SETTINGS:
         if given[name] is not None:
             put_at(spec, [section, field] if section else [field], given[name])

@@ -13,7 +13,6 @@ from click.core import ParameterSource
 
 from core.errors import PyswarmError
 from core.executors import executor_of
-from core.levels import LEVEL_0_3
 from core.model import tunnels
 from core.ports import JOINING_OFFSET, RELAY_PORT
 from pyswarm.cli.cluster.encryption import convert_networks, wants_encryption
@@ -45,7 +44,6 @@ from pyswarm.client.hazards import check_change, check_leaving
 from pyswarm.client.inputs.fields import comma_separated
 from pyswarm.client.inputs.files import read_line
 from pyswarm.client.lookups import manager_address
-from pyswarm.client.older_fields import has_docker_swarm
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_zero
 
@@ -156,8 +154,6 @@ def init(
     client: Client = ctx.obj
     ensure_daemon(client, executor)
     encrypt_networks = wants_encryption(ctx, lambda: client.get("/info")["Swarm"])
-    if encrypt_networks and client.feature_level() < LEVEL_0_3:
-        raise click.ClickException("the daemon cannot encrypt networks: update pyswarm, and restart the daemon")
     if not client.is_remote:
         warn_about_machine(client, data_path_port)
     node_id = client.post(
@@ -172,7 +168,7 @@ def init(
             "Availability": availability,
             "ForceNewCluster": force_new_cluster,
             "AutoLockManagers": autolock,
-            "Spec": with_settings(client, {"Labels": {}, **omit_zero(EncryptNetworks=encrypt_networks)}, settings),
+            "Spec": with_settings({"Labels": {}, **omit_zero(EncryptNetworks=encrypt_networks)}, settings),
         },
     )
     click.echo(f"Swarm initialized: current node ({node_id}) is now a manager.\n")
@@ -232,7 +228,7 @@ def join(
 def _print_next_steps(client: Client) -> None:
     """Print to standard error, because scripts parse the standard output of `init` and `join`."""
     info = client.get("/info")
-    if not has_docker_swarm(info):
+    if not info["Swarm"].get("HasDockerSwarm"):
         print_docker_context(client)
         return
     text = "\nDocker Swarm keeps running on this machine, and the `docker` command still talks to it.\n"
@@ -332,7 +328,7 @@ def update(
 
 def _update_settings(client: Client, autolock: bool | None, settings: dict[str, FlagValue]) -> None:
     current = client.get("/swarm")
-    spec = with_settings(client, current["Spec"], settings)
+    spec = with_settings(current["Spec"], settings)
     encryption = spec.setdefault("EncryptionConfig", {})
     was_locked = encryption.get("AutoLockManagers", False)
     if autolock is not None:

@@ -15,6 +15,7 @@ from pyswarm.common import api
 @click.pass_obj
 def unlock(client: Client) -> None:
     require_one_node(client, "unlock")
+    client.accept_older_daemon()
     state = client.get("/info")["Swarm"]["LocalNodeState"]
     if state == "inactive":
         raise click.ClickException("Error: This node is not part of a swarm")

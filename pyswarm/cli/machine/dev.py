@@ -88,8 +88,8 @@ def execute(host: str, command: tuple[str, ...]) -> None:
     Lab().host(host).execute(command[1:] if command[0] == "--" else command)
 
 
-def _add_host_command(name: str, help: str, action: Callable[[Host], None], hidden: bool = False) -> None:
-    @dev.command(name, help=help, hidden=hidden)
+def _add_host_command(name: str, help: str, action: Callable[[Host], None]) -> None:
+    @dev.command(name, help=help)
     @click.argument("host")
     def command(host: str) -> None:
         action(Lab().host(host))
@@ -133,7 +133,6 @@ def stall(host: str, seconds: float) -> None:
 
 
 _add_host_command("reconnect", "Reconnect HOST to the network.", Host.reconnect)
-_add_host_command("mend", "The earlier name of `reconnect`.", Host.reconnect, hidden=True)
 _add_host_command("freeze", "Suspend all processes of HOST.", Host.freeze)
 _add_host_command("thaw", "Resume the processes of HOST.", Host.thaw)
 _add_host_command("poweroff", "Kill all processes of HOST at once, but keep its disk.", Host.poweroff)

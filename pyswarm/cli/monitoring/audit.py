@@ -5,7 +5,6 @@ from typing import cast
 
 import click
 
-from core.levels import LEVEL_0_4
 from pyswarm.cli.output.printing import Listing, print_listing, print_text
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import command
@@ -32,7 +31,6 @@ _LISTING = Listing({name: name.upper() for name in _COLUMNS}, raw={})
 @click.option("--format", "template", default="", help="'table', 'json' or a Go template.")
 @click.pass_obj
 def audit(client: Client, since: str, until: str, user: str, stack: str, name: str, tail: int, template: str) -> None:
-    client.require_level(LEVEL_0_4, "the audit trail")
     times = {"since": parse_moment("since", since, time.time()), "until": parse_moment("until", until, time.time())}
     query = {**times, "user": user, "stack": stack, "object": name, "tail": str(tail)}
     trail = client.get(ApiPath[api.AuditTrail]("/pyswarm/audit"), query)

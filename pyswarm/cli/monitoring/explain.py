@@ -4,7 +4,6 @@ from collections.abc import Iterable, Mapping
 
 import click
 
-from core.levels import LEVEL_0_4
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.output.template import dump_json
 from pyswarm.cli.parsing.commands import command
@@ -12,7 +11,6 @@ from pyswarm.cli.parsing.options import filter_option, filters_of
 from pyswarm.cli.parsing.short_names import with_full_names
 from pyswarm.cli.service.explain import explain_format_option
 from pyswarm.client.connection import ApiPath, Client
-from pyswarm.client.errors import NOT_FOUND, ApiError, OperationFailed
 from pyswarm.client.lookups import name_of
 from pyswarm.client.reads import Read
 from pyswarm.client.texts.findings import (
@@ -44,14 +42,7 @@ def explain(client: Client, everything: bool, filters: tuple[tuple[str, str], ..
     wanted = filters_of(with_full_names(client, filters))
     if not everything:
         wanted.setdefault("severity", {ERROR: True, WARNING: True})
-    try:
-        found, gaps = _read(client, wanted)
-    except ApiError as error:
-        if error.status != NOT_FOUND or error.kind:
-            raise
-        raise OperationFailed(
-            f"the daemon at {client.host} cannot list findings: update pyswarm there, or use `pyswarm service explain`"
-        ) from None
+    found, gaps = _read(client, wanted)
     if shown_as == "json":
         click.echo(dump_json(found, indent=4))
         for line in labelled(gaps):
@@ -72,7 +63,6 @@ def explain(client: Client, everything: bool, filters: tuple[tuple[str, str], ..
 @explain_format_option
 @click.pass_obj
 def status(client: Client, strict: bool, shown_as: str) -> None:
-    client.require_level(LEVEL_0_4, "`pyswarm status`")
     problems = {"severity": [ERROR, WARNING]}
     with client.remembering():
         client.prefetch([_findings_read(problems), Read(RISKS), Read("/services")])

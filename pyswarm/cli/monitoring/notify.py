@@ -5,7 +5,6 @@ import time
 
 import click
 
-from core.levels import LEVEL_0_4, LEVEL_0_5
 from pyswarm.cli.output.printing import Listing, print_listing, print_text, remove_each
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import Group, command, for_each
@@ -55,11 +54,8 @@ _names_argument = click.argument(
 @click.option("--team", metavar="TEAM", help="Send only the problems of this team's stacks and quota.")
 @click.pass_obj
 def add(client: Client, name: str, url: str, heartbeat: bool, team: str | None) -> None:
-    client.require_level(LEVEL_0_4, "messages")
     if team == "":
         raise click.UsageError("--team needs a team's name")
-    if team:
-        client.require_level(LEVEL_0_5, "--team")
     if url == "-" and sys.stdin.isatty():
         url = click.prompt("URL", hide_input=True, err=True)
     elif url == "-":
@@ -73,7 +69,6 @@ def add(client: Client, name: str, url: str, heartbeat: bool, team: str | None) 
 @listing_flags
 @click.pass_obj
 def list_notifiers(client: Client, filters: tuple[tuple[str, str], ...], template: str, quiet: bool) -> None:
-    client.require_level(LEVEL_0_4, "messages")
     found = client.get(NOTIFIERS, {"filters": filters_of(filters)})
     found.sort(key=lambda item: natural_sort_key(item["Spec"]["Name"]))
     print_listing(_LISTING, [_row(item) for item in found], template, quiet)
@@ -109,7 +104,6 @@ def try_out(client: Client, names: tuple[str, ...]) -> None:
         client.post(f"{path_to(NOTIFIERS, name)}/test")
         print_text(f"{name} has accepted the test.")
 
-    client.require_level(LEVEL_0_4, "messages")
     fail_if(for_each(names, send))
 
 
@@ -117,5 +111,4 @@ def try_out(client: Client, names: tuple[str, ...]) -> None:
 @_names_argument
 @click.pass_obj
 def remove(client: Client, names: tuple[str, ...]) -> None:
-    client.require_level(LEVEL_0_4, "messages")
     remove_each(client, NOTIFIERS, names)

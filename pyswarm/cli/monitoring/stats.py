@@ -105,7 +105,7 @@ def _usage_tables(
         left_out = {name for name in names if _service_of(name) in partly_shown}.difference(tasks)
         found["Tasks"] = [task for task in found["Tasks"] if task["Name"] not in left_out]
         text = listing.render(_rows(found, listing), template)
-        with suppress(ApiError):  # the usage needs no leader, and earlier versions have no routes
+        with suppress(ApiError):  # the usage needs no leader
             if with_routes and (traffic := client.get(_ROUTES_PATH, chosen)):
                 text += "\n" + _ROUTES.render(_route_rows(traffic), "")
         yield text, [_missing(node) for node in found["Missing"]]

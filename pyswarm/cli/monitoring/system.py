@@ -38,6 +38,7 @@ system = Group(
 @inspect_format_option
 @click.pass_obj
 def info(client: Client, template: str) -> None:
+    client.accept_older_daemon()
     found = client.get("/info")
     if template:
         print_object(found, template)
@@ -119,6 +120,7 @@ def _period(nanoseconds: int) -> str:
 def version(client: Client, template: str) -> None:
     from importlib.metadata import version as installed_version  # slow, and `pyswarm info` does not need it
 
+    client.accept_older_daemon()
     own = {"Version": installed_version("pyswarm-orchestrator"), "Python": sys.version.split()[0]}
     try:
         server = client.get(ApiPath[api.DaemonVersion]("/version"))

@@ -61,6 +61,7 @@ nodes_argument = click.argument(
 def list_nodes(
     client: Client, filters: tuple[tuple[str, str], ...], template: str, quiet: bool, shows_usage: bool
 ) -> None:
+    client.accept_older_daemon()
     nodes = client.get("/nodes", {"filters": filters_of(filters)})
     swarm: api.SwarmInfo = client.get("/info")["Swarm"] if nodes and not quiet else {}
     by_name = sorted(nodes, key=lambda found: natural_sort_key(_hostname(found)))

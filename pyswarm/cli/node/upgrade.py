@@ -73,6 +73,7 @@ def upgrade(
     yes: bool,
 ) -> None:
     client: Client = ctx.obj
+    client.accept_older_daemon()
     contents = list(map(read_package, packages))
     addresses = list(map(parse_address, hosts))
     if reboot and not client.is_remote:

@@ -10,7 +10,6 @@ from operator import add
 import click
 
 from core.docker.log_frames import STDERR
-from core.levels import LEVEL_0_4
 from core.text import printable
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.output.task_list import Names
@@ -95,7 +94,6 @@ def print_logs(
         "details": given["details"] or not given["raw"],
     }
     if given["grep"]:
-        client.require_level(LEVEL_0_4, "--grep")
         options["grep"] = "\n".join(given["grep"])
     options |= query or {}
     if not is_framed:

@@ -2,7 +2,6 @@
 
 import click
 
-from core.levels import LEVEL_0_3
 from pyswarm.cli.output.printing import print_once, remove_each
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import command, for_each
@@ -85,10 +84,6 @@ def _scale(client: Client, name: str, count: str, share_data: bool) -> api.Servi
 def promote(client: Client, service: str, detach: bool, quiet: bool) -> None:
     service = full_name(client, service)
     current = client.get(path_to("/services", service), {"insertDefaults": False})
-    if client.feature_level() < LEVEL_0_3:
-        raise click.ClickException(
-            f"the daemon at {client.host} runs a version of pyswarm without canaries: update and restart the daemon"
-        )
     check_change(client, {"Promoted": [current["ID"]]}, print_once)
     client.post(f"/pyswarm/services/{current['ID']}/promote")
     click.echo(service)

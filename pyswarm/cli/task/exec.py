@@ -85,7 +85,7 @@ def _run(client: Client, exec_id: str, has_terminal: bool, is_interactive: bool)
         connection = client.upgrade(f"/exec/{exec_id}/start", options, {END_MARKS_HEADER: "1"})
         try:
             with client.explaining_cuts(), terminal.pop_all():  # restores the terminal before an error is printed
-                exchange(connection, is_interactive, is_framed=not has_terminal)
+                exchange(connection, is_interactive, is_framed=True)
             return _exit_code(client, exec_id, has_terminal)
         except PyswarmError as error:
             click.echo(f"{error.message}\nThe command's exit code is unknown, and it may still run.", err=True)

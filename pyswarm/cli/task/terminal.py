@@ -55,20 +55,19 @@ def on_terminal(client: Client, resize_path: str, is_raw: bool) -> Iterator[None
 def exchange(connection: RawStream, is_interactive: bool, is_framed: bool) -> None:
     """Copy standard input to the command, and its output to this process's output, until the command ends.
 
-    Raises PyswarmError after a cut. Without end marks, only a cut within a frame is noticed.
+    With `is_framed`, both directions have frames and an end mark, and a cut raises PyswarmError.
     """
-    sender = InputSender(connection.writer, is_framed=connection.has_end_marks)
+    sender = InputSender(connection.writer, is_framed)
     if is_interactive:
         sender.start()
     else:
         sender.end()
-    frames = FrameParser() if is_framed or connection.has_end_marks else None
-    for frame in receive(connection.reader, frames):
+    for frame in receive(connection.reader, FrameParser() if is_framed else None):
         if frame == END_OF_OUTPUT:
             return
         write_output(*frame)
     sender.check()
-    if connection.has_end_marks or (frames is not None and frames.pending):
+    if is_framed:
         raise Unavailable("lost the connection to the command, so its input and output may be incomplete")
 
 

@@ -4,7 +4,6 @@ from functools import partial
 
 import click
 
-from core.levels import LEVEL_0_5
 from core.settings.volumes import FAMILY, PREFIX
 from pyswarm.cli.output.printing import print_text, print_warnings
 from pyswarm.cli.parsing.commands import F, command
@@ -67,9 +66,7 @@ def update(client: Client, /, name: str, unset: tuple[str, ...], **given: str | 
 @node_is_off_option
 @click.pass_obj
 def adopt(client: Client, name: str, node: str, copy: str, alone: bool, node_is_off: bool) -> None:
-    fields = {"Node": resolve_node(client, node), "Copy": copy, "NodeIsOff": node_is_off}
-    if alone and client.feature_level() >= LEVEL_0_5:  # earlier versions always adopt one volume
-        fields["Alone"] = True
+    fields = {"Node": resolve_node(client, node), "Copy": copy, "NodeIsOff": node_is_off, "Alone": alone}
     before = client.get(VOLUMES) if copy and not alone else []
     volume = send(client, name, "adopt", **fields)
     print_text(f"{name} now uses the {f'copy {copy}' if copy else 'data'} on {volume['Hostname']}. No data is deleted.")

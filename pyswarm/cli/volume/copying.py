@@ -6,7 +6,6 @@ from functools import partial
 
 import click
 
-from core.levels import LEVEL_0_5
 from core.model.volumes import LATEST
 from core.settings.volumes import BackupState
 from pyswarm.cli.output.printing import print_once, print_text, print_warnings
@@ -62,8 +61,7 @@ def move(client: Client, name: str, node: str, cancel: bool, force: bool, detach
         print_text(f"Cancelled. The data of {name} is unchanged." if has_home else "Cancelled. Nothing was restored.")
         return
     before = find_volume(client, name)
-    forced = {"Force": True} if force else {}  # earlier daemons refuse the key
-    started = send(client, name, "move", Node=resolve_node(client, node), **forced)
+    started = send(client, name, "move", Node=resolve_node(client, node), Force=force)
     source, destination = (before or started)["Hostname"], started["Transfer"]["Hostname"]
     print_text(f"Moving {name} from {source} to {destination}")
     if not detach:
@@ -147,9 +145,7 @@ def restore(
     if before is not None and snapshot.lower() in ("", LATEST):
         _warn_of_earlier_volume(before, target)
         _warn_of_replaced_data(before)
-    fields = {"Snapshot": snapshot, "Target": target, "NewName": new_name, "NodeIsOff": node_is_off}
-    if alone and client.feature_level() >= LEVEL_0_5:  # earlier versions always restore one volume
-        fields["Alone"] = True
+    fields = {"Snapshot": snapshot, "Target": target, "NewName": new_name, "NodeIsOff": node_is_off, "Alone": alone}
     started = send(client, name, "restore", Node=resolve_node(client, node), **fields)
     destination = started["Transfer"]["Hostname"]
     names = [started["Name"], *started["Transfer"].get("Partners", ())]

@@ -40,7 +40,7 @@ _path_argument = click.argument(
 @click.option("-q", "--quiet", is_flag=True, help="Only display paths.")
 @click.pass_obj
 def list_paths(client: Client, template: str, quiet: bool) -> None:
-    found = _read(client, with_nodes=True)
+    found = stored_paths(client, with_nodes=True)
     print_listing(_LISTING, [_row(item) for item in found], template, quiet)
     print_warnings(item["Problem"] for item in found if item["Problem"])
 
@@ -51,7 +51,7 @@ def list_paths(client: Client, template: str, quiet: bool) -> None:
 @click.option("--create", is_flag=True, help="Start with an empty folder if the node does not have the path.")
 @click.pass_obj
 def adopt(client: Client, name: str, node: str, create: bool) -> None:
-    _read(client)
+    stored_paths(client)
     name = _absolute(client, name)
     node = resolve_node(client, node)
     check_change(client, {"AdoptedPaths": {name: node}}, print_once)
@@ -63,17 +63,10 @@ def adopt(client: Client, name: str, node: str, create: bool) -> None:
 @_path_argument
 @click.pass_obj
 def forget(client: Client, name: str) -> None:
-    _read(client)
+    stored_paths(client)
     name = _absolute(client, name)
     client.delete(PATHS, {"path": name})
     print_text(name)
-
-
-def _read(client: Client, with_nodes: bool = False) -> list[api.HostPath]:
-    found = stored_paths(client, with_nodes)
-    if found is None:
-        raise click.ClickException("the daemon does not keep track of paths: update pyswarm on the managers")
-    return found
 
 
 def _absolute(client: Client, name: str) -> str:

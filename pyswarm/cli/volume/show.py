@@ -5,7 +5,6 @@ from collections.abc import Iterable, Sequence
 
 import click
 
-from core.levels import LEVEL_0_5
 from core.units import format_size
 from pyswarm.cli.output.printing import Listing, print_listing, print_text
 from pyswarm.cli.output.template import Row
@@ -114,14 +113,11 @@ def _without_snapshots(volume: api.Volume) -> str:
 
 
 def _searchable_targets(client: Client) -> list[str]:
-    if client.feature_level() < LEVEL_0_5:
-        return []
     return sorted(target["Spec"]["Name"] for target in client.get(TARGETS))
 
 
 def _list_stored_backups(client: Client, name: str, targets: Sequence[str], template: str, quiet: bool) -> bool:
     """List the backups on each target, and return whether there are any. Fail at the end if one cannot be read."""
-    client.require_level(LEVEL_0_5, "--target")
     path = ApiPath[list[api.Snapshot]](f"{path_to(VOLUMES, name)}/backups")
     errors = []
     has_found = False

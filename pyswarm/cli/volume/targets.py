@@ -4,7 +4,6 @@ import time
 
 import click
 
-from core.levels import LEVEL_0_5
 from core.settings.volumes import TEAMS_MIN_KEEP
 from pyswarm.cli.output.printing import Listing, print_inspected, print_listing, print_once, print_text, remove_each
 from pyswarm.cli.output.template import Row
@@ -56,7 +55,6 @@ _min_keep_option = click.option(
 def create(client: Client, name: str, url: str, secret: str, label: tuple[str, ...], min_keep: str) -> None:
     spec: api.BackupTargetSpec = {"Name": name, "Labels": mapping(label), "URL": url, "Secret": secret}
     if min_keep:
-        client.require_level(LEVEL_0_5, "--min-keep")
         spec["MinKeep"] = min_keep
     check_change(client, {"BackupTarget": spec}, print_once)
     click.echo(client.post(ApiPath[api.Created](f"{TARGETS}/create"), spec)["ID"])
@@ -75,7 +73,6 @@ def create(client: Client, name: str, url: str, secret: str, label: tuple[str, .
 def update(client: Client, reference: str, min_keep: str, secret: str | None, key_added: bool) -> None:
     if not (min_keep or secret):
         raise click.UsageError("nothing to change: give --min-keep or --secret")
-    client.require_level(LEVEL_0_5, "volume target update")
     target = client.get(path_to(TARGETS, reference))
     spec = target["Spec"]
     if min_keep:

@@ -6,7 +6,6 @@ from typing import Literal
 
 import click
 
-from core.levels import LEVEL_0_4
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.volume.calls import TARGETS, find_volume, send
@@ -46,7 +45,6 @@ def wait_for_drain(client: Client, volumes: Sequence[api.Volume]) -> None:
 def run_on_target(client: Client, reference: str, action: Literal["backup", "check"]) -> None:
     """Let the leader back the cluster up to a target, or check the target, and wait for the end."""
     path, key = path_to(TARGETS, reference), _RUNS[action]
-    client.require_level(LEVEL_0_4, f"a {action} on a target")
     before = client.get(path).get(key)
     client.post(f"{path}/{action}")
 

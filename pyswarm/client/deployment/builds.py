@@ -23,7 +23,7 @@ from pyswarm.client.errors import OperationFailed, TimedOut
 from pyswarm.client.formatting import tagged_image_name
 from pyswarm.client.images.dockerfile import base_images
 from pyswarm.client.images.inputs import Inputs
-from pyswarm.client.images.upload import IMAGES, check_daemon, copy_progress, report_deletions, waiting_for_copies
+from pyswarm.client.images.upload import IMAGES, copy_progress, report_deletions, waiting_for_copies
 from pyswarm.client.lookups import services_by_name
 from pyswarm.client.retry import is_temporary
 from pyswarm.common import api
@@ -69,7 +69,6 @@ class StackBuilds:
             return
         from pyswarm.client.images.building import Building  # a stack without builds starts faster without it
 
-        check_daemon(client)
         inputs = _read_inputs(stack, desired.name, owners)
         jobs = {each: _Job(each) for each in inputs.values()}
         keys = {service_name(desired.name, key): key for key in stack.services}

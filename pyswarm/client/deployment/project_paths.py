@@ -11,7 +11,7 @@ from pyswarm.client.compose.relative_paths import absolute
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.errors import unless_not_found
-from pyswarm.client.images.upload import IMAGES, check_daemon
+from pyswarm.client.images.upload import IMAGES
 from pyswarm.client.lookups import objects_of
 from pyswarm.client.paths import paths_read, stored_paths
 from pyswarm.client.project_files.deployed import Deployed
@@ -27,8 +27,7 @@ def convert_project_paths(
     """Read the state of the cluster, and call `converted`. Change nothing in the cluster."""
     if not options.leave_data and not any(bind.in_project for bind in bind_mounts(stack, name)):
         return Copied()
-    if copies := options.copies_files(client.is_remote):
-        check_daemon(client)
+    copies = options.copies_files(client.is_remote)
     client.prefetch([Read(VOLUMES, {"all": True}), paths_read()])
     state = ClusterState(
         objects_of(client, "services", name),

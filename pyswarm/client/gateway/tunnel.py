@@ -69,10 +69,9 @@ class GatewayTunnel:
         return self._login
 
     @property
-    def greeting(self) -> Greeting | None:
-        """What the login has said about the daemon. Daemons up to version 0.6.0 say nothing."""
-        level = self.login.get("FeatureLevel")
-        return None if level is None else Greeting("pyswarm", level)
+    def greeting(self) -> Greeting:
+        """What the login has said about the daemon. Daemons up to version 0.6.0 name no level."""
+        return Greeting("pyswarm", version="", level=self.login.get("FeatureLevel", 0))
 
     def open(self) -> str:
         """Log in if necessary, and return the local socket's path. Raises CannotConnect and Unauthenticated."""

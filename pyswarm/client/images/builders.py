@@ -13,7 +13,7 @@ from core.docker.oci import Descriptor, architecture_name
 from core.errors import FailedPrecondition, PyswarmError, Unavailable
 from core.executors import DOCKER, executor_of
 from pyswarm.client.connection import Client
-from pyswarm.client.errors import reason_in, unless_not_found
+from pyswarm.client.errors import reason_in
 from pyswarm.client.images.inputs import Inputs, read_small_file
 from pyswarm.client.images.local import send_local_image
 from pyswarm.client.images.upload import Progress, send_missing, stored_sizes
@@ -70,9 +70,9 @@ class ClientBuilder:
         return Built(image_id, send_local_image(self._client, self._docker, image_id, progress, sizes))
 
     def _record(self, seconds: float) -> None:
-        """Let the node delete this build's cache when space gets short. A daemon before version 0.4 lacks the call."""
+        """Let the node delete this build's cache when space gets short."""
         try:
-            unless_not_found(self._client.post, f"{BUILDS}/local", {"Seconds": seconds})
+            self._client.post(f"{BUILDS}/local", {"Seconds": seconds})
         except PyswarmError as error:
             self._warn(
                 f"WARNING: the node has not recorded this build: {reason_in(error)}. It will not delete the build's "

@@ -10,7 +10,7 @@ from core.docker.oci import Descriptor, digest_of, index_of
 from core.errors import FailedPrecondition, InvalidArgument
 from pyswarm.client.connection import Client
 from pyswarm.client.formatting import short_image_name
-from pyswarm.client.images.upload import IMAGES, Progress, check_daemon, send_blobs, store_image
+from pyswarm.client.images.upload import IMAGES, Progress, send_blobs, store_image
 from pyswarm.client.progress.report import Line
 from pyswarm.common import api
 from pyswarm.common.builds.docker import READING, Docker
@@ -32,7 +32,6 @@ def name_in_cluster(image: str) -> tuple[str, str]:
 
 def push_image(client: Client, docker: Docker, image: str, name: str, tag: str, progress: Progress) -> api.PushedImage:
     """Store the engine's `image` under `name` and `tag`. Return the stored image."""
-    check_daemon(client)
     try:
         image_id = docker.inspect(image)["Id"]
     except FailedPrecondition as error:

@@ -10,8 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 from urllib.parse import quote
 
-from core.errors import FailedPrecondition, PyswarmError, Unavailable
-from core.levels import LEVEL_0_3, LEVEL_0_4
+from core.errors import PyswarmError, Unavailable
 from core.units import format_rate, format_size
 from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.errors import TimedOut
@@ -58,15 +57,6 @@ def across_managers(client: Client, upload: Callable[[], T], advice: str, warn: 
             raise Unavailable(error.message) from None
 
     return across_restarts(attempt, advice, warn)
-
-
-def check_daemon(client: Client) -> None:
-    """Raise FailedPrecondition if the daemon is too old to store images."""
-    if client.feature_level() < LEVEL_0_3:
-        raise FailedPrecondition(
-            f"the daemon at {client.host} runs a version of pyswarm that cannot store images or files: update and "
-            "restart the daemon"
-        )
 
 
 def store_image(
@@ -123,10 +113,8 @@ def report_deletions(pushed: api.PushedImage, warn: Callable[[str], None]) -> No
         warn(f"WARNING: {warning}")
 
 
-def stored_sizes(client: Client) -> "StoredSize | None":
-    """Return a function that asks the daemon for a blob's size; None if the daemon is too old for that."""
-    if client.feature_level() < LEVEL_0_4:
-        return None
+def stored_sizes(client: Client) -> "StoredSize":
+    """Return a function that asks the daemon for a blob's size."""
     return lambda digest: _ask_for_missing(client, BLOBS, [digest])["Sizes"].get(digest)
 
 
@@ -149,7 +137,6 @@ def send_missing(
     progress: Progress,
 ) -> None:
     """Send the blobs that are missing at the API's path `store`. `sizes` and `read` take a blob's digest."""
-    check_daemon(client)
     missing = _ask_for_missing(client, store, list(sizes))["Missing"]
     sent, total = 0, sum(sizes[digest] for digest in missing)
     share = f"{format_size(total)} of {format_size(sum(sizes.values()))}"

@@ -3,7 +3,6 @@
 from typing import NamedTuple, TypeVar
 
 from core.errors import FailedPrecondition
-from core.levels import LEVEL_0_4
 from pyswarm.client.connection import ApiPath, Client, files_path, path_to
 from pyswarm.client.errors import CannotConnect
 from pyswarm.client.lookups import name_of
@@ -56,8 +55,6 @@ def connect(client: Client, engine: str) -> Clusters:
         )
     if not engine.startswith("unix:///"):
         raise FailedPrecondition(f"cannot use the engine {engine!r}: write it like unix:///var/run/docker.sock")
-    if client.feature_level() < LEVEL_0_4:
-        raise FailedPrecondition(f"the daemon at {client.host} is too old for this command: update and restart it")
     return Clusters(EngineClient(engine), client)
 
 

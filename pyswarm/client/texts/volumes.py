@@ -91,7 +91,7 @@ def pause_of(runs: api.Runs | None) -> str:
 def readability_of(check: api.BackupCheck) -> str:
     """Return whether other nodes can read the newest backup. `check` is the field Check of the volume's Backup."""
     if check["State"] == BackupState.UNCHECKED:
-        needs = "this needs restic and pyswarm 0.4 on another node, and this version on all managers"
+        needs = "this needs restic on another node"
         return "being checked" if check["Running"] else f"{UNCHECKED}: {needs}"
     if check["State"] == BackupState.UNREADABLE:
         return f"only by {check['Writer']}"

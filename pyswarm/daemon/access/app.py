@@ -49,7 +49,7 @@ OWN_ROUTES: tuple[Route, ...] = (
 _ADVICE = {
     "/builds": "build on a node: use `--builder client`",
     "/(build|session|grpc)$": "build on a node: let `pyswarm stack deploy` build, or leave `pyswarm connect`",
-    "/archive$": "copy files through the engine: use `pyswarm cp` from version 0.5, or `exec -i` with `tar`",
+    "/archive$": "copy files through the engine: use `pyswarm cp`, or `exec -i` with `tar`",
     "/containers/": "use a node's own containers: see `pyswarm stack ps`, and start one with `pyswarm stack run`",
     "/images/json$": "list a node's own images: use `pyswarm image ls`",
     "/pyswarm/users": "manage users: for your own tokens, use `pyswarm whoami --tokens`",

@@ -15,7 +15,7 @@ _TIMEOUT = 10.0
 
 
 async def ask_node(streams: NodeStreams, node_id: str, image: Image) -> ImageProgress | None:
-    """Return the node's progress; None if it does not tell, as up to version 0.6.0."""
+    """Return the node's progress; None if it does not respond."""
     request = StreamRequest(image_progress=ImageProgressRequest(image_id=image.id))
     with suppress(PyswarmError, TimeoutError):
         async with asyncio.timeout(_TIMEOUT), streams.open(node_id, request) as stream:

@@ -211,7 +211,7 @@ def _show_file(file: FileTarget) -> api.FileTarget:
 
 
 def read_run_options(fields: Fields | None) -> RunOptions | None:
-    """Return None if no option is set, so that nodes of earlier versions can run the tasks."""
+    """Return None if no option is set, so that a spec with empty options equals one without."""
     if fields is None:
         return None
     options = RunOptions(**{option.name: _READERS[option.kind](fields, option.field) for option in OPTIONS})

@@ -36,7 +36,7 @@ def show_finding(finding: Finding) -> api.Finding:
     subject = finding.subject
     return {
         "Code": finding.code.value,
-        "Kind": finding.code.value,  # the name of this field in 0.3.0
+        "Kind": finding.code.value,  # a documented second name of `Code`
         "Severity": finding.severity.name.lower(),
         "Message": finding.message,
         **omit_zero(

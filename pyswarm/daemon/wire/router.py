@@ -4,13 +4,11 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, TypeVar
 
-from core.levels import LEVEL_0_7
 from core.model import AcmeAccount, AcmeSettings, RouterSpec
 from manager.routing.image import build_of, default_image
 from manager.routing.router_keeper import failed_upgrade, problem_of
 from manager.routing.settings import router_of, router_service
 from manager.state.store import View
-from manager.state.store.level import level_of
 from pyswarm.common import api
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.json_types import show_meta
@@ -51,7 +49,7 @@ def changed_settings(view: View, fields: Fields) -> RouterSpec:
     """Return the spec with the settings in `fields`. Absent ones stay. Raises InvalidArgument for an unknown key."""
     spec = router_of(view).spec
     if fields.has("ProxyProtocolFrom"):
-        spec = replace(spec, skips_nodes=level_of(view) >= LEVEL_0_7)
+        spec = replace(spec, skips_nodes=True)
     if (acme := fields.child("ACME")) is not None:
         spec = replace(spec, acme=_changed(spec.acme, _ACME, acme))
     return _changed(spec, _SETTINGS, fields)

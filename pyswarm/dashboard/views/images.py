@@ -2,7 +2,6 @@
 
 from core.docker.images import CLUSTER_REGISTRY
 from pyswarm.client.formatting import natural_sort_key, seconds_of, short_image_name
-from pyswarm.client.older_fields import services_using
 from pyswarm.client.texts.releases import commit_of
 from pyswarm.common import api
 from pyswarm.dashboard.cluster import Cluster
@@ -61,7 +60,7 @@ def _holders(image: api.Image) -> str:
 
 def _users(image: api.Image) -> Cell:
     users = image["UsedBy"]
-    services = services_using(image)
+    services = image["Services"]
     if len(users) == 1 and services:
         return cell(users[0], to=link("service", services[0]))
     return ", ".join(users)

@@ -17,9 +17,6 @@ from pyswarm.dashboard.views.reasons import marked_up, with_command
 _MAX_PROBLEMS = 20
 _LONGEST_NAMES = 120
 """In bytes."""
-_TOO_OLD = (
-    "This manager has an earlier version, so no problems are listed here. Update it, or use `pyswarm stack explain`."
-)
 _PAGES = {
     "cluster": ("Cluster", "nodes"),
     "notifier": ("Messages", "nodes"),
@@ -56,8 +53,6 @@ def problem_reads(cluster: Cluster, page: Page) -> list[str]:
 
 def problem_parts(context: Context) -> list[View]:
     """Return a part with the page's problems if it has any, and parts that say what could not be read."""
-    if not context.cluster.has_findings:
-        return [{"kind": "text", "tone": "busy", **marked_up(_TOO_OLD)}]
     found = list(_by_owner(context.cluster, context.page).items())
     shown = [_show(context, *owner, findings) for owner, findings in found[:_MAX_PROBLEMS]]
     parts: list[View] = [{"kind": "problems", "items": shown, "more": len(found) - len(shown)}] if shown else []

@@ -4,7 +4,6 @@ from collections.abc import Sequence
 
 from core.words import pluralize
 from pyswarm.client.connection import ApiPath
-from pyswarm.client.older_fields import replaces_data
 from pyswarm.client.texts.findings import RISKS, WARNING, by_nodes
 from pyswarm.common import api
 from pyswarm.dashboard.views.parts import Context, Tone, View, cell, fold
@@ -53,7 +52,7 @@ def _with_remedy(risks: Sequence[api.Finding]) -> View:
     """Return the item for risks that have the same remedy, or none."""
     shown: View = {"risks": [{**marked_up(risk["Message"]), "tone": _tone(risk)} for risk in risks]}
     remedy, command = risks[0].get("Remedy"), risks[0].get("Command", "")
-    if replaces_data(risks[0]):  # the risks are about nodes that are up, so the page must not offer this command
+    if risks[0].get("ReplacesData"):  # the risks are about nodes that are up, so the page must not offer this command
         shown["remedy"] = marked_up(_AFTER_THE_LOSS)
     elif remedy:
         shown["remedy"] = with_command(remedy, command)

@@ -3,12 +3,9 @@
 groups:
   - name: pyswarm
     rules:
-      # The name of the node behind each `instance`. Daemons of version 0.2.0 export no name.
+      # The name of the node behind each `instance`.
       - record: instance:swarm_node:info
-        expr: >-
-          max by (instance, node_name) (
-            swarm_node_info or on (instance) label_replace(swarm_node_manager * 0 + 1, "node_name", "$1", "instance", "(.*)")
-          )
+        expr: max by (instance, node_name) (swarm_node_info)
 
       # Only the leader exports swarm_node_up and swarm_service_*. The ranges keep alerts firing while the leader changes.
       - alert: SwarmNodeDown

@@ -336,27 +336,17 @@ async def test_cluster_with_an_earlier_manager_stores_no_origin(stack, cluster):
     assert [release.options.origin for release in cluster.store.all(Release)] == [None]
 
 
-def without_the_route(monkeypatch, level, error=NotFound):
+@pytest.mark.parametrize("error", [NotFound, PermissionDenied])
+async def test_failed_check_ends_the_command(shop, pyswarm, cluster, monkeypatch, error):
     def refuse(*_):
         raise error("no such route")
 
-    monkeypatch.setattr("pyswarm.daemon.api.handlers.system.LEVEL", level)
     monkeypatch.setattr("pyswarm.daemon.api.handlers.hazards.hazards_of", refuse)
-
-
-@pytest.mark.parametrize("error", [NotFound, PermissionDenied])
-async def test_failed_check_on_a_new_daemon_ends_the_command(shop, pyswarm, cluster, monkeypatch, error):
-    without_the_route(monkeypatch, 7, error)
     assert "no such route" in (await pyswarm.run("service", "rm", "shop_db")).stderr
     assert names(cluster) == ["shop_db"]
 
 
-@pytest.mark.parametrize("is_old", [False, True])
-async def test_foreign_and_unnamed_volumes_are_checked_with_old_and_new_daemons(
-    stack, shop, pyswarm, cluster, monkeypatch, is_old
-):
-    if is_old:
-        without_the_route(monkeypatch, 6)
+async def test_foreign_and_unnamed_volumes_are_checked(stack, shop, pyswarm, cluster):
     blog = ("stack", "deploy", *FLAGS, "--release-policy=safe", "-c-", "blog")
     foreign = "services: {web: {image: nginx, volumes: ['data:/d']}}\nvolumes: {data: {name: shop_data}}"
     refused = await pyswarm.run(*blog, stdin=foreign)
@@ -370,13 +360,6 @@ async def test_foreign_and_unnamed_volumes_are_checked_with_old_and_new_daemons(
     updated = await stack("deploy", SHOP.replace(":16", ":17"))
     assert "the data of shop_db in /cache is lost with each task" in updated.stderr
     assert "in /data is lost" not in updated.stderr
-
-
-async def test_daemon_of_0_4_is_named_as_too_old_and_still_explains_a_drain(stack, shop, pyswarm, monkeypatch):
-    without_the_route(monkeypatch, 6)
-    assert "the daemon is too old for most checks" in (await stack("plan", SHOP)).stderr
-    drained = await pyswarm("node", "update", "--availability=drain", "w1")
-    assert "volume shop_data stays on w1, so the tasks of shop_db stop" in drained.stderr
 
 
 async def test_ci_job_must_choose_where_its_written_folder_is(pyswarm, agents, cluster, tmp_path):

@@ -141,5 +141,14 @@ async def test_reads_keep_their_limits_and_long_lists(gateway: RunningGateway, m
 
 async def test_login_replaces_the_ping(gateway: RunningGateway, laptop, monkeypatch) -> None:
     command = await laptop(await gateway.add_user("ana", "deployer:shop"))
-    monkeypatch.setattr("pyswarm.daemon.api.handlers.system.LEVEL", 1)  # `status` would refuse this level
+    monkeypatch.setattr("pyswarm.daemon.api.handlers.system.LEVEL", 1)  # the command would refuse this level
     await command("status")
+
+
+async def test_login_at_an_older_daemon_ends_the_command(gateway: RunningGateway, laptop, monkeypatch) -> None:
+    command = await laptop(await gateway.add_user("ana", "deployer:shop"))
+    monkeypatch.setattr("pyswarm.daemon.access.logins.LEVEL", 1)
+    refused = await command.run("status")
+    assert refused.exit == 1
+    assert "runs a version of pyswarm, which is older than this command. Nothing was changed" in refused.stderr
+    await command("version")

@@ -10,9 +10,6 @@ from tests.support.servers.versions import (
     PROJECT,
     RELEASE_0_1,
     RELEASE_0_2,
-    RELEASE_0_3,
-    RELEASE_0_4,
-    RELEASE_0_6,
     RELEASES,
     Daemon,
     Release,
@@ -107,45 +104,6 @@ def refusal_of(manager: Daemon, name: str) -> str:
     with pytest.raises(ApiError) as refusal:
         create(manager, name)
     return str(refusal.value)
-
-
-@pytest.mark.nightly
-def test_command_waits_for_a_service_on_a_daemon_of_0_3(tmp_path: Path) -> None:
-    with daemons(tmp_path, old=unpack(RELEASE_0_3, tmp_path / "source")) as (old,):
-        old.init()
-        old.source = PROJECT  # for the commands
-        flags = ("--name=web", "--replicas=2", "--update-monitor=1ms", "--no-resolve-image")
-        created = old.pyswarm("service", "create", *flags, "busybox")
-        assert ("2 out of 2 tasks" in created, "converged" in created) == (True, True), created
-        assert "cannot list findings: update pyswarm" in old.pyswarm("explain", check=False)
-
-
-@pytest.mark.parametrize("is_daemon_old", [True, False])
-def test_stack_is_planned_and_deployed_between_this_version_and_0_6(tmp_path: Path, is_daemon_old: bool) -> None:
-    file = tmp_path / "compose.yml"
-    file.write_text("services: {db: {image: postgres, volumes: ['data:/d']}}\nvolumes: {data: }")
-    flags = ("--detach", "--resolve-image=never", f"-c={file}", "shop")
-    released = unpack(RELEASE_0_6, tmp_path / "source")
-    with daemons(tmp_path, m1=released if is_daemon_old else PROJECT) as (m1,):
-        m1.init()
-        m1.source = PROJECT if is_daemon_old else released  # for the commands
-        assert "+ service shop_db" in m1.pyswarm("stack", "plan", *flags, check=False)
-        m1.pyswarm("stack", "deploy", *flags)
-        wait_for("the service exists", lambda: "shop_db" in m1.pyswarm("service", "ls"))
-        assert "No changes." in m1.pyswarm("stack", "plan", *flags)
-
-
-@pytest.mark.nightly
-def test_volume_of_another_stack_is_refused_on_a_daemon_of_0_4(tmp_path: Path) -> None:
-    file = tmp_path / "compose.yml"
-    file.write_text("services: {db: {image: postgres, volumes: ['data:/d']}}\nvolumes: {data: {name: data}}")
-    deploy = ("stack", "deploy", "--detach", "--resolve-image=never", "--release-policy=safe", f"-c={file}")
-    with daemons(tmp_path, old=unpack(RELEASE_0_4, tmp_path / "source")) as (old,):
-        old.init()
-        old.source = PROJECT  # for the commands
-        old.pyswarm(*deploy, "shop")
-        wait_for("the service exists", lambda: "shop_db" in old.pyswarm("service", "ls"))
-        assert "volumes.data.name: the stack shop mounts the volume" in old.pyswarm(*deploy, "blog", check=False)
 
 
 @pytest.mark.nightly

@@ -88,7 +88,9 @@ class Cluster:
         return self.lab.hosts
 
     def api(self, name: str) -> Client:
-        return Client(f"unix://{self.host(name).path(DEFAULT_SOCKET)}")
+        client = Client(f"unix://{self.host(name).path(DEFAULT_SOCKET)}")
+        client.accept_older_daemon()
+        return client
 
     def pyswarm(self, name: str, *arguments: str, check: bool = True, input: bytes | None = None) -> str:
         """Run a pyswarm command on the host, and return its output.

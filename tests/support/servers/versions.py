@@ -91,6 +91,7 @@ class Daemon:
         self._engine = engine
         self._process: subprocess.Popen[bytes] | None = None
         self.client = Client(f"unix://{folder / 'socket'}")
+        self.client.accept_older_daemon()
         folder.mkdir()
 
     @property

@@ -88,13 +88,6 @@ def test_group_without_a_subcommand_lists_its_subcommands():
         assert all(f"  {verb} " in shown for verb in group.list_commands(None))
 
 
-def test_earlier_name_of_dev_reconnect_is_accepted_but_not_listed():
-    (listed, _), (helped, _) = loaded_by("dev --help", "dev mend --help")
-    assert "reconnect" in listed
-    assert "mend" not in listed
-    assert helped.startswith("Usage: pyswarm dev mend [OPTIONS] HOST")
-
-
 def test_call_to_the_daemon_loads_no_heavy_modules():
     ((shown, modules),) = loaded_by("-H unix:///nowhere/none.sock service ls")
     assert shown == "exit 1"

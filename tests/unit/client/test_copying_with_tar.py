@@ -39,7 +39,7 @@ class LocalCommands(Client):
     def upgrade(self, path, body, headers):
         ours, theirs = socket.socketpair()
         threading.Thread(target=self._serve, args=(theirs,)).start()
-        return RawStream(ours, ours.makefile("rb"), has_end_marks=True)
+        return RawStream(ours, ours.makefile("rb"))
 
     def _serve(self, connection: socket.socket) -> None:
         parser = FrameParser()

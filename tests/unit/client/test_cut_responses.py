@@ -8,7 +8,7 @@ from core.errors import Unavailable
 from pyswarm.client.connection import Client
 from pyswarm.client.unix_http import UnixConnection
 
-HEAD = b"HTTP/1.1 200 OK\r\nServer: pyswarm\r\n"
+HEAD = b"HTTP/1.1 200 OK\r\n"
 CHUNKED = HEAD + b"Transfer-Encoding: chunked\r\n\r\n2\r\n12\r\n2\r\n34\r\n0\r\n\r\n"
 SIZED = HEAD + b"Content-Length: 4\r\n\r\n1234"
 

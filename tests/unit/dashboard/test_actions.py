@@ -3,7 +3,6 @@ from typing import Any
 import pytest
 
 from core.errors import FailedPrecondition, InvalidArgument, NotFound
-from core.levels import LEVEL_0_4, LEVEL_0_5
 from core.settings.labels import STACK
 from pyswarm.dashboard.actions import plan, reads_for_plan
 from pyswarm.dashboard.cluster import Cluster
@@ -140,20 +139,18 @@ def test_restart_promises_start_first_only_if_the_volumes_allow_it(found: Cluste
 
 
 @pytest.mark.parametrize(
-    ("name", "level", "phase", "command"),
+    ("name", "phase", "command"),
     [
-        ("shop_web", LEVEL_0_5, "running", "stack restart shop shop_web"),
-        ("shop_web", LEVEL_0_4, "running", "service update --force shop_web"),
-        ("shop_migrate", LEVEL_0_5, "complete", "service update --force shop_migrate"),
-        ("other", LEVEL_0_5, "running", "service update --force other"),
+        ("shop_web", "running", "stack restart shop shop_web"),
+        ("shop_migrate", "complete", "service update --force shop_migrate"),
+        ("other", "running", "service update --force other"),
     ],
 )
-def test_restart_makes_a_release_if_one_can_restart_the_service(name: str, level: int, phase: str, command: str):
+def test_restart_makes_a_release_if_one_can_restart_the_service(name: str, phase: str, command: str):
     found = cluster([service(name)], [], [])
     found.services[f"id-{name}"]["Spec"]["Labels"] = {STACK: "shop"}
     found.statuses[f"id-{name}"]["Phase"] = phase
     asked = request(found, "restart", name=name)
-    found.responses = {path: {"FeatureLevel": level} for path in reads_for_plan(found, asked)}
     assert " ".join(plan(found, asked).command) == command
 
 

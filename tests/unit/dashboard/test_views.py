@@ -98,7 +98,7 @@ def test_risks_are_folded_and_grouped_by_remedy_without_reassurances():
     "command", ["pyswarm volume restore --node-is-off data", "pyswarm recover --ssh root@HOST URL"]
 )
 def test_risk_offers_no_restore_while_its_node_is_up(command: str):
-    remedy = {"Remedy": f"if the node does not come back: {command}", "Command": command}
+    remedy = {"Remedy": f"if the node does not come back: {command}", "Command": command, "ReplacesData": True}
     found = cluster([WEB], [], [])
     found.responses["/pyswarm/risks"] = [finding("node", "w1", "web stays down", "note", **remedy)]
     shown = texts(view(found, "/"))
@@ -145,12 +145,6 @@ def test_only_a_rollback_after_a_failure_is_amber(failure: str, tone: str):
     found = cluster([rolled_back], [], [])
     found.statuses[rolled_back["ID"]] = {**found.status_of(rolled_back), "UpdateFailure": failure}
     assert rows(view(found, "/"), "Services")["web"]["Update"] == {"text": "rolled back", "tone": tone}
-
-
-def test_page_says_that_an_earlier_manager_lists_no_problems():
-    found = cluster([WEB], [], [])
-    found.has_findings = False
-    assert "no problems are listed" in texts(view(found, "/"))
 
 
 @pytest.mark.parametrize(

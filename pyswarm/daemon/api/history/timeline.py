@@ -270,7 +270,7 @@ class _Past:
 
 
 def _assumed_reason(service: Service, task: Task, node: Node | None) -> str:
-    """Return the likely reason for a stop on a usable node. Below feature level 8, tasks store none."""
+    """Return the likely reason for a stop on a usable node. Tasks stopped before version 0.6.0 store none."""
     if node is not None and task.spec == service.spec.task and not satisfies(node, task.spec):
         return StopReason.CONSTRAINT
     if task.scheduled_at:

@@ -104,11 +104,8 @@ SERIES = {
     'swarm_manager_leader{instance="m2"}': "0x30 1x29 stale",
     'swarm_node_info{instance="10.0.0.2:9377",node_name="w2"}': "1x70",
     'swarm_node_manager{instance="10.0.0.2:9377"}': "0x70",
-    'swarm_node_manager{instance="old:9377"}': "0x70",
     'swarm_agent_connected{instance="10.0.0.2:9377"}': "1x10 0x60",
-    'swarm_agent_connected{instance="old:9377"}': "1x10 0x60",
     'swarm_agent_blocked_peers{instance="10.0.0.2:9377"}': "0x10 2x60",
-    'swarm_agent_blocked_peers{instance="old:9377"}': "0x70",
     'swarm_agent_disk_used_ratio{path="/",instance="10.0.0.2:9377"}': "0.5x10 0.9x60",
     'swarm_agent_disk_used_ratio{path="/data",instance="10.0.0.2:9377"}': "0.8x70",
     **{
@@ -182,10 +179,7 @@ LASTING = {
     "SwarmNodeCloned": {
         "a clone of node w1 tries to connect; `pyswarm status` shows its address": {"node_id": "id1", "node_name": "w1"}
     },
-    "SwarmNodeDisconnected": {
-        f"node w2 {DISCONNECTED}": W2,
-        f"node old:9377 {DISCONNECTED}": {"instance": "old:9377", "node_name": "old:9377"},
-    },
+    "SwarmNodeDisconnected": {f"node w2 {DISCONNECTED}": W2},
     "SwarmNodePacketsBlocked": {"packets between node w2 and other nodes are lost; see `pyswarm info` there": W2},
     "SwarmServiceDown": {
         "blog_mysql 0/1: no task runs; see `pyswarm service explain blog_mysql`": WEB | {"service_name": "blog_mysql"}

@@ -83,31 +83,25 @@ def test_closed_output_is_not_reported_as_a_lost_daemon(monkeypatch) -> None:
             exchange(RawStream(client, reader), is_interactive=False, is_framed=False)
 
 
-def exit_code_after(output, has_end_marks, has_terminal=False):
+def exit_code_after(output, has_terminal):
     """Return the exit code of `pyswarm exec` if the command has succeeded, and this output has arrived."""
     daemon = Daemon({"Running": False, "ExitCode": 0})
     ours, theirs = socket.socketpair()
     with theirs:
         theirs.sendall(output)
     with ours, ours.makefile("rb") as reader:
-        daemon.upgrade = lambda *_: RawStream(ours, reader, has_end_marks)
+        daemon.upgrade = lambda *_: RawStream(ours, reader)
         return execs._run(daemon, "e", has_terminal, is_interactive=False)
 
 
 @pytest.mark.parametrize("has_terminal", [False, True])
 def test_output_that_is_cut_at_any_byte_is_an_error(capfd, has_terminal) -> None:
     output = framed(STDOUT, b"one") + framed(STDOUT, b"two") + framed(*END_OF_OUTPUT)
-    assert exit_code_after(output, True, has_terminal) == 0
+    assert exit_code_after(output, has_terminal) == 0
     assert capfd.readouterr() == ("onetwo", "")
     for size in range(len(output)):
-        assert exit_code_after(output[:size], True, has_terminal) == 255
+        assert exit_code_after(output[:size], has_terminal) == 255
         assert "may be incomplete" in capfd.readouterr().err
-
-
-def test_daemon_without_end_marks_must_send_whole_frames() -> None:
-    output = framed(STDOUT, b"one")
-    assert exit_code_after(output, has_end_marks=False) == 0
-    assert exit_code_after(output[:-1], has_end_marks=False) == 255
 
 
 def test_input_that_cannot_be_read_gets_no_end_mark(monkeypatch) -> None:
@@ -117,7 +111,7 @@ def test_input_that_cannot_be_read_gets_no_end_mark(monkeypatch) -> None:
     client, daemon = socket.socketpair()
     with client, daemon, client.makefile("rb") as reader:
         with pytest.raises(OperationFailed, match="cannot read standard input: Input/output error"):
-            exchange(RawStream(client, reader, has_end_marks=True), is_interactive=True, is_framed=True)
+            exchange(RawStream(client, reader), is_interactive=True, is_framed=True)
         assert daemon.recv(100) == framed(STDIN, b"half")
 
 

@@ -169,10 +169,8 @@ def test_id_or_invalid_name_is_refused(image):
         name_in_cluster(image)
 
 
-@pytest.mark.parametrize(
-    ("error", "warns"), [(None, False), (ApiError(404, "page not found"), False), (ApiError(500, "disk full"), True)]
-)
-def test_build_that_the_node_cannot_record_warns_unless_the_daemon_is_older(inputs, monkeypatch, error, warns):
+@pytest.mark.parametrize(("error", "warns"), [(None, False), (ApiError(500, "disk full"), True)])
+def test_build_that_the_node_cannot_record_warns(inputs, monkeypatch, error, warns):
     monkeypatch.setattr(Docker, "build", lambda *arguments: "sha256:1")
     client, warnings, found = Mock(is_remote=False, post=Mock(side_effect=error)), [], inputs()
     built = ClientBuilder(client, Mock(), warnings.append).build(found, found.recipe_for("", []), None, print)

@@ -9,7 +9,6 @@ from unittest.mock import Mock
 import pytest
 
 from core.errors import FailedPrecondition
-from core.levels import LEVEL
 from pyswarm.cli.output.progress import PlainLines
 from pyswarm.client.images import upload
 from pyswarm.client.images.building import brief_output
@@ -39,7 +38,6 @@ def log(monkeypatch) -> Log:
 
 def client_that_lacks(*digests: str) -> Mock:
     client = Mock(is_remote=False)
-    client.feature_level.return_value = LEVEL
     client.post.return_value = {"Missing": digests}
     client.put.side_effect = lambda path, chunks, headers: list(chunks)
     return client

@@ -3,6 +3,7 @@
 import re
 import secrets
 from collections.abc import Callable
+from hashlib import sha256
 
 ID_LENGTH = 25
 _ALPHABET = "0123456789abcdefghijklmnopqrstuvwxyz"
@@ -25,6 +26,11 @@ def base36(number: int, length: int) -> str:
 def new_id() -> str:
     """Return a new random id of 128 bits."""
     return base36(secrets.randbits(128), ID_LENGTH)
+
+
+def id_from(text: str) -> str:
+    """Return an id that is always the same for this text."""
+    return base36(int.from_bytes(sha256(text.encode()).digest()[:16]), ID_LENGTH)
 
 
 def is_id(text: str) -> bool:

@@ -25,7 +25,7 @@ before the stop of the task that they replace."""
 LEVEL_0_7 = 9
 """Version 0.7.0 adds what the managers know of nodes' clocks, devices, mounts and NATs, the encryption of
 existing networks, and codes for states that had only a text."""
-LEVEL = LEVEL_0_7
+LEVEL = 10
 """The level of this version."""
 LEVEL_HEADER = "Pyswarm-Feature-Level"
 """The header with the level in the daemon's response to a ping. An older daemon ignores newer fields of requests."""

@@ -105,7 +105,7 @@ class AgentMessage(_message.Message):
     def router_traffic(self) -> Global___RouterTraffic: ...
     @_builtins.property
     def following(self) -> _containers.RepeatedCompositeFieldContainer[Global___AgentMessage]:
-        """sent together with this message, if `Welcome.accepts_following` is set"""
+        """sent together with this message"""
 
     def __init__(
         self,
@@ -164,21 +164,15 @@ class Register(_message.Message):
 
     DESCRIPTION_FIELD_NUMBER: _builtins.int
     ADDR_FIELD_NUMBER: _builtins.int
-    ACCEPTS_STREAMS_FIELD_NUMBER: _builtins.int
     ACCEPTS_INGRESS_CHANGES_FIELD_NUMBER: _builtins.int
-    ACCEPTS_FOLLOWING_FIELD_NUMBER: _builtins.int
     STANDBY_FIELD_NUMBER: _builtins.int
     HAS_TASKS_FIELD_NUMBER: _builtins.int
     ACCEPTS_IMAGES_FIELD_NUMBER: _builtins.int
     MACHINE_ID_FIELD_NUMBER: _builtins.int
     addr: _builtins.str
     """the node's advertised address; empty: the source address of the connection"""
-    accepts_streams: _builtins.bool
-    """the node's version handles `DispatcherMessage.invitation`"""
     accepts_ingress_changes: _builtins.bool
     """the node receives `DispatcherMessage.ingress_change` instead of `ingress`"""
-    accepts_following: _builtins.bool
-    """the node handles `DispatcherMessage.following`"""
     standby: _builtins.bool
     """A follower answers only when it becomes the leader, or when the agent sends another message. A manager that
     leads already refuses the registration. Older managers ignore this field.
@@ -196,9 +190,7 @@ class Register(_message.Message):
         *,
         description: _model_pb2.NodeDescription | None = ...,
         addr: _builtins.str = ...,
-        accepts_streams: _builtins.bool = ...,
         accepts_ingress_changes: _builtins.bool = ...,
-        accepts_following: _builtins.bool = ...,
         standby: _builtins.bool = ...,
         has_tasks: _builtins.bool = ...,
         accepts_images: _builtins.bool = ...,
@@ -206,7 +198,7 @@ class Register(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["description", b"description"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_following", b"accepts_following", "accepts_images", b"accepts_images", "accepts_ingress_changes", b"accepts_ingress_changes", "accepts_streams", b"accepts_streams", "addr", b"addr", "description", b"description", "has_tasks", b"has_tasks", "machine_id", b"machine_id", "standby", b"standby"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_images", b"accepts_images", "accepts_ingress_changes", b"accepts_ingress_changes", "addr", b"addr", "description", b"description", "has_tasks", b"has_tasks", "machine_id", b"machine_id", "standby", b"standby"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -341,7 +333,7 @@ class DispatcherMessage(_message.Message):
 
     @_builtins.property
     def following(self) -> _containers.RepeatedCompositeFieldContainer[Global___DispatcherMessage]:
-        """sent together with this message, if `Register.accepts_following` is set"""
+        """sent together with this message"""
 
     def __init__(
         self,
@@ -399,13 +391,13 @@ class Welcome(_message.Message):
 
     SESSION_ID_FIELD_NUMBER: _builtins.int
     INFO_FIELD_NUMBER: _builtins.int
-    ACCEPTS_FOLLOWING_FIELD_NUMBER: _builtins.int
     TERM_FIELD_NUMBER: _builtins.int
+    FORMAT_FIELD_NUMBER: _builtins.int
     session_id: _builtins.str
-    accepts_following: _builtins.bool
-    """the manager handles `AgentMessage.following`"""
     term: _builtins.int
     """the leader's Raft term"""
+    format: _builtins.int
+    """that of the leader's version; with another one, the agent applies only `info`"""
     @_builtins.property
     def info(self) -> Global___SessionInfo: ...
     def __init__(
@@ -413,12 +405,12 @@ class Welcome(_message.Message):
         *,
         session_id: _builtins.str = ...,
         info: Global___SessionInfo | None = ...,
-        accepts_following: _builtins.bool = ...,
         term: _builtins.int = ...,
+        format: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["info", b"info"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_following", b"accepts_following", "info", b"info", "session_id", b"session_id", "term", b"term"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["format", b"format", "info", b"info", "session_id", b"session_id", "term", b"term"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -2140,6 +2140,7 @@ class Node(_message.Message):
     ENGINE_RETURNED_AT_FIELD_NUMBER: _builtins.int
     CLOCK_DIFFERENCE_FIELD_NUMBER: _builtins.int
     NAT_ADDRESS_FIELD_NUMBER: _builtins.int
+    OTHER_VERSION_SINCE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     role: _builtins.int
     certificate_expires_at: _builtins.int
@@ -2150,6 +2151,7 @@ class Node(_message.Message):
     engine_returned_at: _builtins.int
     clock_difference: _builtins.int
     nat_address: _builtins.str
+    other_version_since: _builtins.int
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -2202,10 +2204,11 @@ class Node(_message.Message):
         engine_returned_at: _builtins.int = ...,
         clock_difference: _builtins.int = ...,
         nat_address: _builtins.str = ...,
+        other_version_since: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["description", b"description", "manager", b"manager", "meta", b"meta", "spec", b"spec", "status", b"status", "tunnel", b"tunnel", "volumes", b"volumes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_due", b"certificate_due", "certificate_expires_at", b"certificate_expires_at", "certificate_issuer", b"certificate_issuer", "clock_difference", b"clock_difference", "clones", b"clones", "description", b"description", "engine_returned_at", b"engine_returned_at", "id", b"id", "machine_id", b"machine_id", "manager", b"manager", "meta", b"meta", "nat_address", b"nat_address", "network_errors", b"network_errors", "never_manager", b"never_manager", "port_errors", b"port_errors", "returned_at", b"returned_at", "role", b"role", "route_errors", b"route_errors", "spec", b"spec", "status", b"status", "tunnel", b"tunnel", "unreachable_peers", b"unreachable_peers", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_due", b"certificate_due", "certificate_expires_at", b"certificate_expires_at", "certificate_issuer", b"certificate_issuer", "clock_difference", b"clock_difference", "clones", b"clones", "description", b"description", "engine_returned_at", b"engine_returned_at", "id", b"id", "machine_id", b"machine_id", "manager", b"manager", "meta", b"meta", "nat_address", b"nat_address", "network_errors", b"network_errors", "never_manager", b"never_manager", "other_version_since", b"other_version_since", "port_errors", b"port_errors", "returned_at", b"returned_at", "role", b"role", "route_errors", b"route_errors", "spec", b"spec", "status", b"status", "tunnel", b"tunnel", "unreachable_peers", b"unreachable_peers", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3101,7 +3104,6 @@ class FailureStreak(_message.Message):
     since: _builtins.int
     node_id: _builtins.str
     first_id: _builtins.str
-    """the short name would mean the field above"""
     rejections: _builtins.int
     excused: _builtins.int
     @_builtins.property
@@ -3416,15 +3418,17 @@ class Cluster(_message.Message):
     HEARTBEAT_LOWERED_AT_FIELD_NUMBER: _builtins.int
     TIME_FIELD_NUMBER: _builtins.int
     CONVERSION_FIELD_NUMBER: _builtins.int
+    MIGRATING_FROM_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     unlock_key: _builtins.bytes
     level: _builtins.int
-    """the feature level that all managers support; absent: 1"""
+    """absent: 1"""
     subnet_size: _builtins.int
     data_path_port: _builtins.int
     restored_at: _builtins.int
     former_heartbeat_period: _builtins.int
     heartbeat_lowered_at: _builtins.int
+    migrating_from: _builtins.int
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -3460,10 +3464,11 @@ class Cluster(_message.Message):
         heartbeat_lowered_at: _builtins.int = ...,
         time: Global___ClusterTime | None = ...,
         conversion: Global___Conversion | None = ...,
+        migrating_from: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["conversion", b"conversion", "meta", b"meta", "root_ca", b"root_ca", "spec", b"spec", "time", b"time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "conversion", b"conversion", "data_path_port", b"data_path_port", "former_heartbeat_period", b"former_heartbeat_period", "former_nodes", b"former_nodes", "heartbeat_lowered_at", b"heartbeat_lowered_at", "id", b"id", "level", b"level", "meta", b"meta", "removed_nodes", b"removed_nodes", "restored_at", b"restored_at", "root_ca", b"root_ca", "spec", b"spec", "subnet_size", b"subnet_size", "time", b"time", "unlock_key", b"unlock_key"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "conversion", b"conversion", "data_path_port", b"data_path_port", "former_heartbeat_period", b"former_heartbeat_period", "former_nodes", b"former_nodes", "heartbeat_lowered_at", b"heartbeat_lowered_at", "id", b"id", "level", b"level", "meta", b"meta", "migrating_from", b"migrating_from", "removed_nodes", b"removed_nodes", "restored_at", b"restored_at", "root_ca", b"root_ca", "spec", b"spec", "subnet_size", b"subnet_size", "time", b"time", "unlock_key", b"unlock_key"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -5031,7 +5036,6 @@ class PublishedPort(_message.Message):
     proxy_protocol: _builtins.int
     """the version of the PROXY protocol that tasks expect; 0: none"""
     host_ip: _builtins.str
-    """nodes below feature level 5 would ignore it, so they do not get such ports"""
     takes_over: _builtins.bool
     """forward the port even while another program has bound it; nodes confirm this"""
     @_builtins.property

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from proto import access_pb2 as proto_dot_access__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x10proto/raft.proto\x12\npyswarm.v1\x1a\x12proto/access.proto\"Q\n\nRaftMember\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04\x61\x64\x64r\x18\x02 \x01(\t\x12\x13\n\x0bincarnation\x18\x03 \x01(\x04\x12\x0f\n\x07learner\x18\x04 \x01(\x08\"C\n\x0fRaftJoinRequest\x12\x0c\n\x04\x61\x64\x64r\x18\x01 \x01(\t\x12\x13\n\x0bincarnation\x18\x02 \x01(\x04\x12\r\n\x05level\x18\x03 \x01(\r\";\n\x10RaftJoinResponse\x12\'\n\x07members\x18\x01 \x03(\x0b\x32\x16.pyswarm.v1.RaftMember\"8\n\x10RaftProbeRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x13\n\x0bincarnation\x18\x02 \x01(\x04\"\x13\n\x11RaftProbeResponse\"9\n\tRaftEntry\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04term\x18\x02 \x01(\x04\x12\x0f\n\x07\x63ommand\x18\x03 \x01(\x0c\"\x89\x0b\n\x0bRaftMessage\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12.\n\x05hello\x18\x02 \x01(\x0b\x32\x1d.pyswarm.v1.RaftMessage.HelloH\x00\x12\x30\n\x06\x61ppend\x18\x03 \x01(\x0b\x32\x1e.pyswarm.v1.RaftMessage.AppendH\x00\x12;\n\x0c\x61ppend_reply\x18\x04 \x01(\x0b\x32#.pyswarm.v1.RaftMessage.AppendReplyH\x00\x12\x36\n\theartbeat\x18\x05 \x01(\x0b\x32!.pyswarm.v1.RaftMessage.HeartbeatH\x00\x12;\n\x0cvote_request\x18\x06 \x01(\x0b\x32#.pyswarm.v1.RaftMessage.VoteRequestH\x00\x12\x37\n\nvote_reply\x18\x07 \x01(\x0b\x32!.pyswarm.v1.RaftMessage.VoteReplyH\x00\x12\x42\n\x10pre_vote_request\x18\x08 \x01(\x0b\x32&.pyswarm.v1.RaftMessage.PreVoteRequestH\x00\x12>\n\x0epre_vote_reply\x18\t \x01(\x0b\x32$.pyswarm.v1.RaftMessage.PreVoteReplyH\x00\x12\x39\n\x0btimeout_now\x18\n \x01(\x0b\x32\".pyswarm.v1.RaftMessage.TimeoutNowH\x00\x12\x37\n\nstale_term\x18\x0b \x01(\x0b\x32!.pyswarm.v1.RaftMessage.StaleTermH\x00\x12;\n\x0cread_request\x18\x0c \x01(\x0b\x32#.pyswarm.v1.RaftMessage.ReadRequestH\x00\x12\x37\n\nread_reply\x18\r \x01(\x0b\x32!.pyswarm.v1.RaftMessage.ReadReplyH\x00\x1aK\n\x05Hello\x12\x13\n\x0bincarnation\x18\x01 \x01(\x04\x12\x10\n\x08\x65xpected\x18\x02 \x01(\x04\x12\x0c\n\x04\x61\x64\x64r\x18\x03 \x01(\t\x12\r\n\x05level\x18\x04 \x01(\r\x1a{\n\x06\x41ppend\x12\x12\n\nprev_index\x18\x01 \x01(\x04\x12\x11\n\tprev_term\x18\x02 \x01(\x04\x12\x14\n\x0c\x63ommit_index\x18\x03 \x01(\x04\x12&\n\x07\x65ntries\x18\x04 \x03(\x0b\x32\x15.pyswarm.v1.RaftEntry\x12\x0c\n\x04sent\x18\x05 \x01(\x04\x1aO\n\x0b\x41ppendReply\x12\x12\n\nnext_index\x18\x01 \x01(\x04\x12\x0f\n\x07success\x18\x02 \x01(\x08\x12\r\n\x05reset\x18\x03 \x01(\x08\x12\x0c\n\x04sent\x18\x04 \x01(\x04\x1a/\n\tHeartbeat\x12\x14\n\x0c\x63ommit_index\x18\x01 \x01(\x04\x12\x0c\n\x04sent\x18\x02 \x01(\x04\x1a\x46\n\x0bVoteRequest\x12\x12\n\nlast_index\x18\x01 \x01(\x04\x12\x11\n\tlast_term\x18\x02 \x01(\x04\x12\x10\n\x08transfer\x18\x03 \x01(\x08\x1a\x0b\n\tVoteReply\x1a\x46\n\x0ePreVoteRequest\x12\x12\n\nlast_index\x18\x01 \x01(\x04\x12\x11\n\tlast_term\x18\x02 \x01(\x04\x12\r\n\x05round\x18\x03 \x01(\x04\x1a.\n\x0cPreVoteReply\x12\r\n\x05round\x18\x01 \x01(\x04\x12\x0f\n\x07granted\x18\x02 \x01(\x08\x1a\x0c\n\nTimeoutNow\x1a\x0b\n\tStaleTerm\x1a\x34\n\x0bReadRequest\x12\r\n\x05round\x18\x01 \x01(\x04\x12\x16\n\x0e\x61\x63\x63\x65pts_commit\x18\x02 \x01(\x08\x1a?\n\tReadReply\x12\r\n\x05round\x18\x01 \x01(\x04\x12\r\n\x05index\x18\x02 \x01(\x04\x12\x14\n\x0c\x63ommit_index\x18\x03 \x01(\x04\x42\x06\n\x04\x62ody\"l\n\x0bRaftCommand\x12\x12\n\nrequest_id\x18\x01 \x01(\x0c\x12\x11\n\x07payload\x18\x02 \x01(\x0cH\x00\x12.\n\x06member\x18\x03 \x01(\x0b\x32\x1c.pyswarm.v1.RaftMemberChangeH\x00\x42\x06\n\x04kind\"J\n\x10RaftMemberChange\x12&\n\x06member\x18\x01 \x01(\x0b\x32\x16.pyswarm.v1.RaftMember\x12\x0e\n\x06remove\x18\x02 \x01(\x08\"\xb6\x01\n\x10RaftSnapshotPart\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12.\n\x05hello\x18\x05 \x01(\x0b\x32\x1d.pyswarm.v1.RaftMessage.HelloH\x00\x12.\n\x05state\x18\x02 \x01(\x0b\x32\x1d.pyswarm.v1.RaftSnapshotStateH\x00\x12\x0f\n\x05\x63hunk\x18\x03 \x01(\x0cH\x00\x12\r\n\x03\x65nd\x18\x04 \x01(\x04H\x00\x12\x0c\n\x04size\x18\x06 \x01(\x04\x42\x06\n\x04\x62ody\"9\n\x15RaftSnapshotInstalled\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x12\n\nnext_index\x18\x02 \x01(\x04\"\xb8\x01\n\x11RaftSnapshotState\x12$\n\x05\x65ntry\x18\x01 \x01(\x0b\x32\x15.pyswarm.v1.RaftEntry\x12\x11\n\tprev_term\x18\x02 \x01(\x04\x12\'\n\x07members\x18\x03 \x03(\x0b\x32\x16.pyswarm.v1.RaftMember\x12\x0f\n\x07removed\x18\x04 \x03(\x06\x12\x30\n\x08requests\x18\x05 \x03(\x0b\x32\x1e.pyswarm.v1.RaftAppliedRequest\"7\n\x12RaftAppliedRequest\x12\x12\n\nrequest_id\x18\x01 \x01(\x0c\x12\r\n\x05index\x18\x02 \x01(\x04\"+\n\x0bRaftKeyFile\x12\x0c\n\x04keys\x18\x01 \x03(\x0c\x12\x0e\n\x06locked\x18\x02 \x01(\x0c\"\x8d\x01\n\x0eRaftFileHeader\x12\x0e\n\x06\x66ormat\x18\x01 \x01(\r\x12\x12\n\ncluster_id\x18\x02 \x01(\t\x12\x0f\n\x07node_id\x18\x03 \x01(\t\x12\x13\n\x0bincarnation\x18\x04 \x01(\x04\x12\x10\n\x08sequence\x18\x05 \x01(\x04\x12\x0e\n\x06key_id\x18\x06 \x01(\x0c\x12\x0f\n\x07\x66ile_id\x18\x07 \x01(\x0c\"B\n\x10RaftJournalBatch\x12.\n\x07records\x18\x01 \x03(\x0b\x32\x1d.pyswarm.v1.RaftJournalRecord\"\xc7\x01\n\x11RaftJournalRecord\x12\'\n\x06\x61ppend\x18\x01 \x01(\x0b\x32\x15.pyswarm.v1.RaftEntryH\x00\x12\x17\n\rtruncate_from\x18\x02 \x01(\x04H\x00\x12\x13\n\tstarts_at\x18\x03 \x01(\x04H\x00\x12$\n\x04vote\x18\x04 \x01(\x0b\x32\x14.pyswarm.v1.RaftVoteH\x00\x12-\n\x05start\x18\x05 \x01(\x0b\x32\x1c.pyswarm.v1.RaftSegmentStartH\x00\x42\x06\n\x04kind\")\n\x10RaftSegmentStart\x12\x15\n\rframes_before\x18\x01 \x01(\x04\"+\n\x08RaftVote\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x11\n\tcandidate\x18\x02 \x01(\t2\xb7\x02\n\x04Raft\x12\x46\n\x08\x45xchange\x12\x17.pyswarm.v1.RaftMessage\x1a\x17.pyswarm.v1.RaftMessage\"\x04\xc8\xf3\x18\x04(\x01\x30\x01\x12R\n\x07Install\x12\x1c.pyswarm.v1.RaftSnapshotPart\x1a!.pyswarm.v1.RaftSnapshotInstalled\"\x04\xc8\xf3\x18\x04(\x01\x12G\n\x04Join\x12\x1b.pyswarm.v1.RaftJoinRequest\x1a\x1c.pyswarm.v1.RaftJoinResponse\"\x04\xc8\xf3\x18\x01\x12J\n\x05Probe\x12\x1c.pyswarm.v1.RaftProbeRequest\x1a\x1d.pyswarm.v1.RaftProbeResponse\"\x04\xc8\xf3\x18\x04\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x10proto/raft.proto\x12\npyswarm.v1\x1a\x12proto/access.proto\"Q\n\nRaftMember\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04\x61\x64\x64r\x18\x02 \x01(\t\x12\x13\n\x0bincarnation\x18\x03 \x01(\x04\x12\x0f\n\x07learner\x18\x04 \x01(\x08\"C\n\x0fRaftJoinRequest\x12\x0c\n\x04\x61\x64\x64r\x18\x01 \x01(\t\x12\x13\n\x0bincarnation\x18\x02 \x01(\x04\x12\r\n\x05level\x18\x03 \x01(\r\";\n\x10RaftJoinResponse\x12\'\n\x07members\x18\x01 \x03(\x0b\x32\x16.pyswarm.v1.RaftMember\"8\n\x10RaftProbeRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x13\n\x0bincarnation\x18\x02 \x01(\x04\"\x13\n\x11RaftProbeResponse\"9\n\tRaftEntry\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04term\x18\x02 \x01(\x04\x12\x0f\n\x07\x63ommand\x18\x03 \x01(\x0c\"\xf7\n\n\x0bRaftMessage\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12.\n\x05hello\x18\x02 \x01(\x0b\x32\x1d.pyswarm.v1.RaftMessage.HelloH\x00\x12\x30\n\x06\x61ppend\x18\x03 \x01(\x0b\x32\x1e.pyswarm.v1.RaftMessage.AppendH\x00\x12;\n\x0c\x61ppend_reply\x18\x04 \x01(\x0b\x32#.pyswarm.v1.RaftMessage.AppendReplyH\x00\x12\x36\n\theartbeat\x18\x05 \x01(\x0b\x32!.pyswarm.v1.RaftMessage.HeartbeatH\x00\x12;\n\x0cvote_request\x18\x06 \x01(\x0b\x32#.pyswarm.v1.RaftMessage.VoteRequestH\x00\x12\x37\n\nvote_reply\x18\x07 \x01(\x0b\x32!.pyswarm.v1.RaftMessage.VoteReplyH\x00\x12\x42\n\x10pre_vote_request\x18\x08 \x01(\x0b\x32&.pyswarm.v1.RaftMessage.PreVoteRequestH\x00\x12>\n\x0epre_vote_reply\x18\t \x01(\x0b\x32$.pyswarm.v1.RaftMessage.PreVoteReplyH\x00\x12\x39\n\x0btimeout_now\x18\n \x01(\x0b\x32\".pyswarm.v1.RaftMessage.TimeoutNowH\x00\x12\x37\n\nstale_term\x18\x0b \x01(\x0b\x32!.pyswarm.v1.RaftMessage.StaleTermH\x00\x12;\n\x0cread_request\x18\x0c \x01(\x0b\x32#.pyswarm.v1.RaftMessage.ReadRequestH\x00\x12\x37\n\nread_reply\x18\r \x01(\x0b\x32!.pyswarm.v1.RaftMessage.ReadReplyH\x00\x1aK\n\x05Hello\x12\x13\n\x0bincarnation\x18\x01 \x01(\x04\x12\x10\n\x08\x65xpected\x18\x02 \x01(\x04\x12\x0c\n\x04\x61\x64\x64r\x18\x03 \x01(\t\x12\r\n\x05level\x18\x04 \x01(\r\x1a{\n\x06\x41ppend\x12\x12\n\nprev_index\x18\x01 \x01(\x04\x12\x11\n\tprev_term\x18\x02 \x01(\x04\x12\x14\n\x0c\x63ommit_index\x18\x03 \x01(\x04\x12&\n\x07\x65ntries\x18\x04 \x03(\x0b\x32\x15.pyswarm.v1.RaftEntry\x12\x0c\n\x04sent\x18\x05 \x01(\x04\x1aO\n\x0b\x41ppendReply\x12\x12\n\nnext_index\x18\x01 \x01(\x04\x12\x0f\n\x07success\x18\x02 \x01(\x08\x12\r\n\x05reset\x18\x03 \x01(\x08\x12\x0c\n\x04sent\x18\x04 \x01(\x04\x1a/\n\tHeartbeat\x12\x14\n\x0c\x63ommit_index\x18\x01 \x01(\x04\x12\x0c\n\x04sent\x18\x02 \x01(\x04\x1a\x46\n\x0bVoteRequest\x12\x12\n\nlast_index\x18\x01 \x01(\x04\x12\x11\n\tlast_term\x18\x02 \x01(\x04\x12\x10\n\x08transfer\x18\x03 \x01(\x08\x1a\x0b\n\tVoteReply\x1a\x46\n\x0ePreVoteRequest\x12\x12\n\nlast_index\x18\x01 \x01(\x04\x12\x11\n\tlast_term\x18\x02 \x01(\x04\x12\r\n\x05round\x18\x03 \x01(\x04\x1a.\n\x0cPreVoteReply\x12\r\n\x05round\x18\x01 \x01(\x04\x12\x0f\n\x07granted\x18\x02 \x01(\x08\x1a\x0c\n\nTimeoutNow\x1a\x0b\n\tStaleTerm\x1a\"\n\x0bReadRequest\x12\r\n\x05round\x18\x01 \x01(\x04J\x04\x08\x02\x10\x03\x1a?\n\tReadReply\x12\r\n\x05round\x18\x01 \x01(\x04\x12\r\n\x05index\x18\x02 \x01(\x04\x12\x14\n\x0c\x63ommit_index\x18\x03 \x01(\x04\x42\x06\n\x04\x62ody\"l\n\x0bRaftCommand\x12\x12\n\nrequest_id\x18\x01 \x01(\x0c\x12\x11\n\x07payload\x18\x02 \x01(\x0cH\x00\x12.\n\x06member\x18\x03 \x01(\x0b\x32\x1c.pyswarm.v1.RaftMemberChangeH\x00\x42\x06\n\x04kind\"J\n\x10RaftMemberChange\x12&\n\x06member\x18\x01 \x01(\x0b\x32\x16.pyswarm.v1.RaftMember\x12\x0e\n\x06remove\x18\x02 \x01(\x08\"\xb6\x01\n\x10RaftSnapshotPart\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12.\n\x05hello\x18\x05 \x01(\x0b\x32\x1d.pyswarm.v1.RaftMessage.HelloH\x00\x12.\n\x05state\x18\x02 \x01(\x0b\x32\x1d.pyswarm.v1.RaftSnapshotStateH\x00\x12\x0f\n\x05\x63hunk\x18\x03 \x01(\x0cH\x00\x12\r\n\x03\x65nd\x18\x04 \x01(\x04H\x00\x12\x0c\n\x04size\x18\x06 \x01(\x04\x42\x06\n\x04\x62ody\"9\n\x15RaftSnapshotInstalled\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x12\n\nnext_index\x18\x02 \x01(\x04\"\xb8\x01\n\x11RaftSnapshotState\x12$\n\x05\x65ntry\x18\x01 \x01(\x0b\x32\x15.pyswarm.v1.RaftEntry\x12\x11\n\tprev_term\x18\x02 \x01(\x04\x12\'\n\x07members\x18\x03 \x03(\x0b\x32\x16.pyswarm.v1.RaftMember\x12\x0f\n\x07removed\x18\x04 \x03(\x06\x12\x30\n\x08requests\x18\x05 \x03(\x0b\x32\x1e.pyswarm.v1.RaftAppliedRequest\"7\n\x12RaftAppliedRequest\x12\x12\n\nrequest_id\x18\x01 \x01(\x0c\x12\r\n\x05index\x18\x02 \x01(\x04\"+\n\x0bRaftKeyFile\x12\x0c\n\x04keys\x18\x01 \x03(\x0c\x12\x0e\n\x06locked\x18\x02 \x01(\x0c\"\x8d\x01\n\x0eRaftFileHeader\x12\x0e\n\x06\x66ormat\x18\x01 \x01(\r\x12\x12\n\ncluster_id\x18\x02 \x01(\t\x12\x0f\n\x07node_id\x18\x03 \x01(\t\x12\x13\n\x0bincarnation\x18\x04 \x01(\x04\x12\x10\n\x08sequence\x18\x05 \x01(\x04\x12\x0e\n\x06key_id\x18\x06 \x01(\x0c\x12\x0f\n\x07\x66ile_id\x18\x07 \x01(\x0c\"B\n\x10RaftJournalBatch\x12.\n\x07records\x18\x01 \x03(\x0b\x32\x1d.pyswarm.v1.RaftJournalRecord\"\xc7\x01\n\x11RaftJournalRecord\x12\'\n\x06\x61ppend\x18\x01 \x01(\x0b\x32\x15.pyswarm.v1.RaftEntryH\x00\x12\x17\n\rtruncate_from\x18\x02 \x01(\x04H\x00\x12\x13\n\tstarts_at\x18\x03 \x01(\x04H\x00\x12$\n\x04vote\x18\x04 \x01(\x0b\x32\x14.pyswarm.v1.RaftVoteH\x00\x12-\n\x05start\x18\x05 \x01(\x0b\x32\x1c.pyswarm.v1.RaftSegmentStartH\x00\x42\x06\n\x04kind\")\n\x10RaftSegmentStart\x12\x15\n\rframes_before\x18\x01 \x01(\x04\"+\n\x08RaftVote\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x11\n\tcandidate\x18\x02 \x01(\t2\xb7\x02\n\x04Raft\x12\x46\n\x08\x45xchange\x12\x17.pyswarm.v1.RaftMessage\x1a\x17.pyswarm.v1.RaftMessage\"\x04\xc8\xf3\x18\x04(\x01\x30\x01\x12R\n\x07Install\x12\x1c.pyswarm.v1.RaftSnapshotPart\x1a!.pyswarm.v1.RaftSnapshotInstalled\"\x04\xc8\xf3\x18\x04(\x01\x12G\n\x04Join\x12\x1b.pyswarm.v1.RaftJoinRequest\x1a\x1c.pyswarm.v1.RaftJoinResponse\"\x04\xc8\xf3\x18\x01\x12J\n\x05Probe\x12\x1c.pyswarm.v1.RaftProbeRequest\x1a\x1d.pyswarm.v1.RaftProbeResponse\"\x04\xc8\xf3\x18\x04\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -53,7 +53,7 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_RAFTENTRY']._serialized_start=344
   _globals['_RAFTENTRY']._serialized_end=401
   _globals['_RAFTMESSAGE']._serialized_start=404
-  _globals['_RAFTMESSAGE']._serialized_end=1821
+  _globals['_RAFTMESSAGE']._serialized_end=1803
   _globals['_RAFTMESSAGE_HELLO']._serialized_start=1132
   _globals['_RAFTMESSAGE_HELLO']._serialized_end=1207
   _globals['_RAFTMESSAGE_APPEND']._serialized_start=1209
@@ -75,33 +75,33 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_RAFTMESSAGE_STALETERM']._serialized_start=1683
   _globals['_RAFTMESSAGE_STALETERM']._serialized_end=1694
   _globals['_RAFTMESSAGE_READREQUEST']._serialized_start=1696
-  _globals['_RAFTMESSAGE_READREQUEST']._serialized_end=1748
-  _globals['_RAFTMESSAGE_READREPLY']._serialized_start=1750
-  _globals['_RAFTMESSAGE_READREPLY']._serialized_end=1813
-  _globals['_RAFTCOMMAND']._serialized_start=1823
-  _globals['_RAFTCOMMAND']._serialized_end=1931
-  _globals['_RAFTMEMBERCHANGE']._serialized_start=1933
-  _globals['_RAFTMEMBERCHANGE']._serialized_end=2007
-  _globals['_RAFTSNAPSHOTPART']._serialized_start=2010
-  _globals['_RAFTSNAPSHOTPART']._serialized_end=2192
-  _globals['_RAFTSNAPSHOTINSTALLED']._serialized_start=2194
-  _globals['_RAFTSNAPSHOTINSTALLED']._serialized_end=2251
-  _globals['_RAFTSNAPSHOTSTATE']._serialized_start=2254
-  _globals['_RAFTSNAPSHOTSTATE']._serialized_end=2438
-  _globals['_RAFTAPPLIEDREQUEST']._serialized_start=2440
-  _globals['_RAFTAPPLIEDREQUEST']._serialized_end=2495
-  _globals['_RAFTKEYFILE']._serialized_start=2497
-  _globals['_RAFTKEYFILE']._serialized_end=2540
-  _globals['_RAFTFILEHEADER']._serialized_start=2543
-  _globals['_RAFTFILEHEADER']._serialized_end=2684
-  _globals['_RAFTJOURNALBATCH']._serialized_start=2686
-  _globals['_RAFTJOURNALBATCH']._serialized_end=2752
-  _globals['_RAFTJOURNALRECORD']._serialized_start=2755
-  _globals['_RAFTJOURNALRECORD']._serialized_end=2954
-  _globals['_RAFTSEGMENTSTART']._serialized_start=2956
-  _globals['_RAFTSEGMENTSTART']._serialized_end=2997
-  _globals['_RAFTVOTE']._serialized_start=2999
-  _globals['_RAFTVOTE']._serialized_end=3042
-  _globals['_RAFT']._serialized_start=3045
-  _globals['_RAFT']._serialized_end=3356
+  _globals['_RAFTMESSAGE_READREQUEST']._serialized_end=1730
+  _globals['_RAFTMESSAGE_READREPLY']._serialized_start=1732
+  _globals['_RAFTMESSAGE_READREPLY']._serialized_end=1795
+  _globals['_RAFTCOMMAND']._serialized_start=1805
+  _globals['_RAFTCOMMAND']._serialized_end=1913
+  _globals['_RAFTMEMBERCHANGE']._serialized_start=1915
+  _globals['_RAFTMEMBERCHANGE']._serialized_end=1989
+  _globals['_RAFTSNAPSHOTPART']._serialized_start=1992
+  _globals['_RAFTSNAPSHOTPART']._serialized_end=2174
+  _globals['_RAFTSNAPSHOTINSTALLED']._serialized_start=2176
+  _globals['_RAFTSNAPSHOTINSTALLED']._serialized_end=2233
+  _globals['_RAFTSNAPSHOTSTATE']._serialized_start=2236
+  _globals['_RAFTSNAPSHOTSTATE']._serialized_end=2420
+  _globals['_RAFTAPPLIEDREQUEST']._serialized_start=2422
+  _globals['_RAFTAPPLIEDREQUEST']._serialized_end=2477
+  _globals['_RAFTKEYFILE']._serialized_start=2479
+  _globals['_RAFTKEYFILE']._serialized_end=2522
+  _globals['_RAFTFILEHEADER']._serialized_start=2525
+  _globals['_RAFTFILEHEADER']._serialized_end=2666
+  _globals['_RAFTJOURNALBATCH']._serialized_start=2668
+  _globals['_RAFTJOURNALBATCH']._serialized_end=2734
+  _globals['_RAFTJOURNALRECORD']._serialized_start=2737
+  _globals['_RAFTJOURNALRECORD']._serialized_end=2936
+  _globals['_RAFTSEGMENTSTART']._serialized_start=2938
+  _globals['_RAFTSEGMENTSTART']._serialized_end=2979
+  _globals['_RAFTVOTE']._serialized_start=2981
+  _globals['_RAFTVOTE']._serialized_end=3024
+  _globals['_RAFT']._serialized_start=3027
+  _globals['_RAFT']._serialized_end=3338
 # @@protoc_insertion_point(module_scope)

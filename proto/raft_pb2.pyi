@@ -383,24 +383,21 @@ class RaftMessage(_message.Message):
     @_typing.final
     class ReadRequest(_message.Message):
         """Asks the leader for the index that a member must have applied before it answers a read. The reply has the same
-        round. Members of 0.2.0 and earlier ignore `commit_index`, so they need an Append before they can read.
+        round.
         """
 
         DESCRIPTOR: _descriptor.Descriptor
 
         ROUND_FIELD_NUMBER: _builtins.int
-        ACCEPTS_COMMIT_FIELD_NUMBER: _builtins.int
         round: _builtins.int
-        accepts_commit: _builtins.bool
         def __init__(
             self,
             *,
             round: _builtins.int = ...,
-            accepts_commit: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_commit", b"accepts_commit", "round", b"round"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["round", b"round"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -22,93 +22,32 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
-from proto import level_pb2 as proto_dot_level__pb2
 from proto import model_pb2 as proto_dot_model__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x11proto/store.proto\x12\npyswarm.v1\x1a\x11proto/level.proto\x1a\x11proto/model.proto\"m\n\nStoreEntry\x12\x13\n\x0bproposed_at\x18\x01 \x01(\x03\x12%\n\x05specs\x18\x02 \x03(\x0b\x32\x16.pyswarm.v1.SharedSpec\x12#\n\x07\x63hanges\x18\x03 \x03(\x0b\x32\x12.pyswarm.v1.Change\"\xe5\x07\n\x06\x43hange\x12%\n\x04kind\x18\x01 \x01(\x0e\x32\x17.pyswarm.v1.Change.Kind\x12&\n\x07\x63luster\x18\x02 \x01(\x0b\x32\x13.pyswarm.v1.ClusterH\x00\x12 \n\x04node\x18\x03 \x01(\x0b\x32\x10.pyswarm.v1.NodeH\x00\x12&\n\x07service\x18\x04 \x01(\x0b\x32\x13.pyswarm.v1.ServiceH\x00\x12 \n\x04task\x18\x05 \x01(\x0b\x32\x10.pyswarm.v1.TaskH\x00\x12$\n\x06secret\x18\x06 \x01(\x0b\x32\x12.pyswarm.v1.SecretH\x00\x12$\n\x06\x63onfig\x18\x07 \x01(\x0b\x32\x12.pyswarm.v1.ConfigH\x00\x12,\n\x07network\x18\x08 \x01(\x0b\x32\x13.pyswarm.v1.NetworkB\x04\xd0\xf3\x18\x03H\x00\x12\x41\n\x12\x61ttached_container\x18\t \x01(\x0b\x32\x1d.pyswarm.v1.AttachedContainerB\x04\xd0\xf3\x18\x03H\x00\x12*\n\x06volume\x18\n \x01(\x0b\x32\x12.pyswarm.v1.VolumeB\x04\xd0\xf3\x18\x05H\x00\x12\x37\n\rbackup_target\x18\x0b \x01(\x0b\x32\x18.pyswarm.v1.BackupTargetB\x04\xd0\xf3\x18\x05H\x00\x12(\n\x05image\x18\x0c \x01(\x0b\x32\x11.pyswarm.v1.ImageB\x04\xd0\xf3\x18\x05H\x00\x12*\n\x04path\x18\r \x01(\x0b\x32\x14.pyswarm.v1.HostPathB\x04\xd0\xf3\x18\x05H\x00\x12*\n\x06router\x18\x0e \x01(\x0b\x32\x12.pyswarm.v1.RouterB\x04\xd0\xf3\x18\x05H\x00\x12\x34\n\x0b\x63\x65rtificate\x18\x0f \x01(\x0b\x32\x17.pyswarm.v1.CertificateB\x04\xd0\xf3\x18\x05H\x00\x12,\n\x07release\x18\x10 \x01(\x0b\x32\x13.pyswarm.v1.ReleaseB\x04\xd0\xf3\x18\x06H\x00\x12.\n\x08notifier\x18\x11 \x01(\x0b\x32\x14.pyswarm.v1.NotifierB\x04\xd0\xf3\x18\x06H\x00\x12&\n\x04team\x18\x12 \x01(\x0b\x32\x10.pyswarm.v1.TeamB\x04\xd0\xf3\x18\x06H\x00\x12&\n\x04user\x18\x13 \x01(\x0b\x32\x10.pyswarm.v1.UserB\x04\xd0\xf3\x18\x06H\x00\x12,\n\x07gateway\x18\x14 \x01(\x0b\x32\x13.pyswarm.v1.GatewayB\x04\xd0\xf3\x18\x06H\x00\x12\x34\n\x0b\x65nvironment\x18\x15 \x01(\x0b\x32\x17.pyswarm.v1.EnvironmentB\x04\xd0\xf3\x18\x08H\x00\"*\n\x04Kind\x12\n\n\x06\x43REATE\x10\x00\x12\n\n\x06UPDATE\x10\x01\x12\n\n\x06\x44\x45LETE\x10\x02\x42\x08\n\x06object\"\xf7\x07\n\x13StoreSnapshotRecord\x12&\n\x04spec\x18\x01 \x01(\x0b\x32\x16.pyswarm.v1.SharedSpecH\x00\x12&\n\x07\x63luster\x18\x02 \x01(\x0b\x32\x13.pyswarm.v1.ClusterH\x00\x12 \n\x04node\x18\x03 \x01(\x0b\x32\x10.pyswarm.v1.NodeH\x00\x12&\n\x07service\x18\x04 \x01(\x0b\x32\x13.pyswarm.v1.ServiceH\x00\x12 \n\x04task\x18\x05 \x01(\x0b\x32\x10.pyswarm.v1.TaskH\x00\x12$\n\x06secret\x18\x06 \x01(\x0b\x32\x12.pyswarm.v1.SecretH\x00\x12$\n\x06\x63onfig\x18\x07 \x01(\x0b\x32\x12.pyswarm.v1.ConfigH\x00\x12\x15\n\x05level\x18\x08 \x01(\rB\x04\xd0\xf3\x18\x02H\x00\x12,\n\x07network\x18\t \x01(\x0b\x32\x13.pyswarm.v1.NetworkB\x04\xd0\xf3\x18\x03H\x00\x12\x41\n\x12\x61ttached_container\x18\n \x01(\x0b\x32\x1d.pyswarm.v1.AttachedContainerB\x04\xd0\xf3\x18\x03H\x00\x12*\n\x06volume\x18\x0b \x01(\x0b\x32\x12.pyswarm.v1.VolumeB\x04\xd0\xf3\x18\x05H\x00\x12\x37\n\rbackup_target\x18\x0c \x01(\x0b\x32\x18.pyswarm.v1.BackupTargetB\x04\xd0\xf3\x18\x05H\x00\x12(\n\x05image\x18\r \x01(\x0b\x32\x11.pyswarm.v1.ImageB\x04\xd0\xf3\x18\x05H\x00\x12*\n\x04path\x18\x0e \x01(\x0b\x32\x14.pyswarm.v1.HostPathB\x04\xd0\xf3\x18\x05H\x00\x12*\n\x06router\x18\x0f \x01(\x0b\x32\x12.pyswarm.v1.RouterB\x04\xd0\xf3\x18\x05H\x00\x12\x34\n\x0b\x63\x65rtificate\x18\x10 \x01(\x0b\x32\x17.pyswarm.v1.CertificateB\x04\xd0\xf3\x18\x05H\x00\x12,\n\x07release\x18\x11 \x01(\x0b\x32\x13.pyswarm.v1.ReleaseB\x04\xd0\xf3\x18\x06H\x00\x12.\n\x08notifier\x18\x12 \x01(\x0b\x32\x14.pyswarm.v1.NotifierB\x04\xd0\xf3\x18\x06H\x00\x12&\n\x04team\x18\x13 \x01(\x0b\x32\x10.pyswarm.v1.TeamB\x04\xd0\xf3\x18\x06H\x00\x12&\n\x04user\x18\x14 \x01(\x0b\x32\x10.pyswarm.v1.UserB\x04\xd0\xf3\x18\x06H\x00\x12,\n\x07gateway\x18\x15 \x01(\x0b\x32\x13.pyswarm.v1.GatewayB\x04\xd0\xf3\x18\x06H\x00\x12\x17\n\x07history\x18\x16 \x01(\x0c\x42\x04\xd0\xf3\x18\x08H\x00\x12\x34\n\x0b\x65nvironment\x18\x17 \x01(\x0b\x32\x17.pyswarm.v1.EnvironmentB\x04\xd0\xf3\x18\x08H\x00\x42\x08\n\x06record\"\x81\x01\n\x0bHistoryRing\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x12\n\nis_of_runs\x18\x02 \x01(\x08\x12\x0e\n\x06oldest\x18\x03 \x01(\x04\x12\x16\n\x0e\x63omplete_since\x18\x04 \x01(\x03\x12(\n\x06\x62locks\x18\x05 \x03(\x0b\x32\x18.pyswarm.v1.HistoryBlock\"d\n\x0cHistoryBlock\x12\r\n\x05\x63ount\x18\x01 \x01(\r\x12\x0c\n\x04size\x18\x02 \x01(\x04\x12\x14\n\x0clast_version\x18\x03 \x01(\x04\x12\x13\n\x0blatest_time\x18\x04 \x01(\x03\x12\x0c\n\x04\x64\x61ta\x18\x05 \x01(\x0c\"\x98\x02\n\x0eHistoryChanges\x12,\n\x04rows\x18\x01 \x03(\x0b\x32\x1e.pyswarm.v1.HistoryChanges.Row\x12\x32\n\x07objects\x18\x02 \x03(\x0b\x32!.pyswarm.v1.HistoryChanges.Object\x12\r\n\x05specs\x18\x03 \x03(\x0c\x1ao\n\x03Row\x12\x0f\n\x07version\x18\x01 \x01(\x04\x12\x10\n\x08position\x18\x02 \x01(\r\x12\n\n\x02\x61t\x18\x03 \x01(\x03\x12\x0c\n\x04size\x18\x04 \x01(\x04\x12\x0e\n\x06\x61\x63tion\x18\x05 \x01(\r\x12\x0e\n\x06object\x18\x06 \x01(\r\x12\x0b\n\x03old\x18\x07 \x01(\r\x1a$\n\x06Object\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x12\x0c\n\x04spec\x18\x02 \x01(\rb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x11proto/store.proto\x12\npyswarm.v1\x1a\x11proto/model.proto\"m\n\nStoreEntry\x12\x13\n\x0bproposed_at\x18\x01 \x01(\x03\x12%\n\x05specs\x18\x02 \x03(\x0b\x32\x16.pyswarm.v1.SharedSpec\x12#\n\x07\x63hanges\x18\x03 \x03(\x0b\x32\x12.pyswarm.v1.Change\"\x91\x07\n\x06\x43hange\x12%\n\x04kind\x18\x01 \x01(\x0e\x32\x17.pyswarm.v1.Change.Kind\x12&\n\x07\x63luster\x18\x02 \x01(\x0b\x32\x13.pyswarm.v1.ClusterH\x00\x12 \n\x04node\x18\x03 \x01(\x0b\x32\x10.pyswarm.v1.NodeH\x00\x12&\n\x07service\x18\x04 \x01(\x0b\x32\x13.pyswarm.v1.ServiceH\x00\x12 \n\x04task\x18\x05 \x01(\x0b\x32\x10.pyswarm.v1.TaskH\x00\x12$\n\x06secret\x18\x06 \x01(\x0b\x32\x12.pyswarm.v1.SecretH\x00\x12$\n\x06\x63onfig\x18\x07 \x01(\x0b\x32\x12.pyswarm.v1.ConfigH\x00\x12&\n\x07network\x18\x08 \x01(\x0b\x32\x13.pyswarm.v1.NetworkH\x00\x12;\n\x12\x61ttached_container\x18\t \x01(\x0b\x32\x1d.pyswarm.v1.AttachedContainerH\x00\x12$\n\x06volume\x18\n \x01(\x0b\x32\x12.pyswarm.v1.VolumeH\x00\x12\x31\n\rbackup_target\x18\x0b \x01(\x0b\x32\x18.pyswarm.v1.BackupTargetH\x00\x12\"\n\x05image\x18\x0c \x01(\x0b\x32\x11.pyswarm.v1.ImageH\x00\x12$\n\x04path\x18\r \x01(\x0b\x32\x14.pyswarm.v1.HostPathH\x00\x12$\n\x06router\x18\x0e \x01(\x0b\x32\x12.pyswarm.v1.RouterH\x00\x12.\n\x0b\x63\x65rtificate\x18\x0f \x01(\x0b\x32\x17.pyswarm.v1.CertificateH\x00\x12&\n\x07release\x18\x10 \x01(\x0b\x32\x13.pyswarm.v1.ReleaseH\x00\x12(\n\x08notifier\x18\x11 \x01(\x0b\x32\x14.pyswarm.v1.NotifierH\x00\x12 \n\x04team\x18\x12 \x01(\x0b\x32\x10.pyswarm.v1.TeamH\x00\x12 \n\x04user\x18\x13 \x01(\x0b\x32\x10.pyswarm.v1.UserH\x00\x12&\n\x07gateway\x18\x14 \x01(\x0b\x32\x13.pyswarm.v1.GatewayH\x00\x12.\n\x0b\x65nvironment\x18\x15 \x01(\x0b\x32\x17.pyswarm.v1.EnvironmentH\x00\"*\n\x04Kind\x12\n\n\x06\x43REATE\x10\x00\x12\n\n\x06UPDATE\x10\x01\x12\n\n\x06\x44\x45LETE\x10\x02\x42\x08\n\x06object\"\x97\x07\n\x13StoreSnapshotRecord\x12&\n\x04spec\x18\x01 \x01(\x0b\x32\x16.pyswarm.v1.SharedSpecH\x00\x12&\n\x07\x63luster\x18\x02 \x01(\x0b\x32\x13.pyswarm.v1.ClusterH\x00\x12 \n\x04node\x18\x03 \x01(\x0b\x32\x10.pyswarm.v1.NodeH\x00\x12&\n\x07service\x18\x04 \x01(\x0b\x32\x13.pyswarm.v1.ServiceH\x00\x12 \n\x04task\x18\x05 \x01(\x0b\x32\x10.pyswarm.v1.TaskH\x00\x12$\n\x06secret\x18\x06 \x01(\x0b\x32\x12.pyswarm.v1.SecretH\x00\x12$\n\x06\x63onfig\x18\x07 \x01(\x0b\x32\x12.pyswarm.v1.ConfigH\x00\x12\x0f\n\x05level\x18\x08 \x01(\rH\x00\x12&\n\x07network\x18\t \x01(\x0b\x32\x13.pyswarm.v1.NetworkH\x00\x12;\n\x12\x61ttached_container\x18\n \x01(\x0b\x32\x1d.pyswarm.v1.AttachedContainerH\x00\x12$\n\x06volume\x18\x0b \x01(\x0b\x32\x12.pyswarm.v1.VolumeH\x00\x12\x31\n\rbackup_target\x18\x0c \x01(\x0b\x32\x18.pyswarm.v1.BackupTargetH\x00\x12\"\n\x05image\x18\r \x01(\x0b\x32\x11.pyswarm.v1.ImageH\x00\x12$\n\x04path\x18\x0e \x01(\x0b\x32\x14.pyswarm.v1.HostPathH\x00\x12$\n\x06router\x18\x0f \x01(\x0b\x32\x12.pyswarm.v1.RouterH\x00\x12.\n\x0b\x63\x65rtificate\x18\x10 \x01(\x0b\x32\x17.pyswarm.v1.CertificateH\x00\x12&\n\x07release\x18\x11 \x01(\x0b\x32\x13.pyswarm.v1.ReleaseH\x00\x12(\n\x08notifier\x18\x12 \x01(\x0b\x32\x14.pyswarm.v1.NotifierH\x00\x12 \n\x04team\x18\x13 \x01(\x0b\x32\x10.pyswarm.v1.TeamH\x00\x12 \n\x04user\x18\x14 \x01(\x0b\x32\x10.pyswarm.v1.UserH\x00\x12&\n\x07gateway\x18\x15 \x01(\x0b\x32\x13.pyswarm.v1.GatewayH\x00\x12\x11\n\x07history\x18\x16 \x01(\x0cH\x00\x12.\n\x0b\x65nvironment\x18\x17 \x01(\x0b\x32\x17.pyswarm.v1.EnvironmentH\x00\x42\x08\n\x06record\"\x81\x01\n\x0bHistoryRing\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x12\n\nis_of_runs\x18\x02 \x01(\x08\x12\x0e\n\x06oldest\x18\x03 \x01(\x04\x12\x16\n\x0e\x63omplete_since\x18\x04 \x01(\x03\x12(\n\x06\x62locks\x18\x05 \x03(\x0b\x32\x18.pyswarm.v1.HistoryBlock\"d\n\x0cHistoryBlock\x12\r\n\x05\x63ount\x18\x01 \x01(\r\x12\x0c\n\x04size\x18\x02 \x01(\x04\x12\x14\n\x0clast_version\x18\x03 \x01(\x04\x12\x13\n\x0blatest_time\x18\x04 \x01(\x03\x12\x0c\n\x04\x64\x61ta\x18\x05 \x01(\x0c\"\x98\x02\n\x0eHistoryChanges\x12,\n\x04rows\x18\x01 \x03(\x0b\x32\x1e.pyswarm.v1.HistoryChanges.Row\x12\x32\n\x07objects\x18\x02 \x03(\x0b\x32!.pyswarm.v1.HistoryChanges.Object\x12\r\n\x05specs\x18\x03 \x03(\x0c\x1ao\n\x03Row\x12\x0f\n\x07version\x18\x01 \x01(\x04\x12\x10\n\x08position\x18\x02 \x01(\r\x12\n\n\x02\x61t\x18\x03 \x01(\x03\x12\x0c\n\x04size\x18\x04 \x01(\x04\x12\x0e\n\x06\x61\x63tion\x18\x05 \x01(\r\x12\x0e\n\x06object\x18\x06 \x01(\r\x12\x0b\n\x03old\x18\x07 \x01(\r\x1a$\n\x06Object\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x12\x0c\n\x04spec\x18\x02 \x01(\rb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'proto.store_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_CHANGE'].fields_by_name['network']._loaded_options = None
-  _globals['_CHANGE'].fields_by_name['network']._serialized_options = b'\320\363\030\003'
-  _globals['_CHANGE'].fields_by_name['attached_container']._loaded_options = None
-  _globals['_CHANGE'].fields_by_name['attached_container']._serialized_options = b'\320\363\030\003'
-  _globals['_CHANGE'].fields_by_name['volume']._loaded_options = None
-  _globals['_CHANGE'].fields_by_name['volume']._serialized_options = b'\320\363\030\005'
-  _globals['_CHANGE'].fields_by_name['backup_target']._loaded_options = None
-  _globals['_CHANGE'].fields_by_name['backup_target']._serialized_options = b'\320\363\030\005'
-  _globals['_CHANGE'].fields_by_name['image']._loaded_options = None
-  _globals['_CHANGE'].fields_by_name['image']._serialized_options = b'\320\363\030\005'
-  _globals['_CHANGE'].fields_by_name['path']._loaded_options = None
-  _globals['_CHANGE'].fields_by_name['path']._serialized_options = b'\320\363\030\005'
-  _globals['_CHANGE'].fields_by_name['router']._loaded_options = None
-  _globals['_CHANGE'].fields_by_name['router']._serialized_options = b'\320\363\030\005'
-  _globals['_CHANGE'].fields_by_name['certificate']._loaded_options = None
-  _globals['_CHANGE'].fields_by_name['certificate']._serialized_options = b'\320\363\030\005'
-  _globals['_CHANGE'].fields_by_name['release']._loaded_options = None
-  _globals['_CHANGE'].fields_by_name['release']._serialized_options = b'\320\363\030\006'
-  _globals['_CHANGE'].fields_by_name['notifier']._loaded_options = None
-  _globals['_CHANGE'].fields_by_name['notifier']._serialized_options = b'\320\363\030\006'
-  _globals['_CHANGE'].fields_by_name['team']._loaded_options = None
-  _globals['_CHANGE'].fields_by_name['team']._serialized_options = b'\320\363\030\006'
-  _globals['_CHANGE'].fields_by_name['user']._loaded_options = None
-  _globals['_CHANGE'].fields_by_name['user']._serialized_options = b'\320\363\030\006'
-  _globals['_CHANGE'].fields_by_name['gateway']._loaded_options = None
-  _globals['_CHANGE'].fields_by_name['gateway']._serialized_options = b'\320\363\030\006'
-  _globals['_CHANGE'].fields_by_name['environment']._loaded_options = None
-  _globals['_CHANGE'].fields_by_name['environment']._serialized_options = b'\320\363\030\010'
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['level']._loaded_options = None
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['level']._serialized_options = b'\320\363\030\002'
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['network']._loaded_options = None
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['network']._serialized_options = b'\320\363\030\003'
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['attached_container']._loaded_options = None
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['attached_container']._serialized_options = b'\320\363\030\003'
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['volume']._loaded_options = None
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['volume']._serialized_options = b'\320\363\030\005'
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['backup_target']._loaded_options = None
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['backup_target']._serialized_options = b'\320\363\030\005'
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['image']._loaded_options = None
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['image']._serialized_options = b'\320\363\030\005'
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['path']._loaded_options = None
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['path']._serialized_options = b'\320\363\030\005'
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['router']._loaded_options = None
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['router']._serialized_options = b'\320\363\030\005'
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['certificate']._loaded_options = None
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['certificate']._serialized_options = b'\320\363\030\005'
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['release']._loaded_options = None
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['release']._serialized_options = b'\320\363\030\006'
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['notifier']._loaded_options = None
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['notifier']._serialized_options = b'\320\363\030\006'
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['team']._loaded_options = None
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['team']._serialized_options = b'\320\363\030\006'
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['user']._loaded_options = None
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['user']._serialized_options = b'\320\363\030\006'
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['gateway']._loaded_options = None
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['gateway']._serialized_options = b'\320\363\030\006'
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['history']._loaded_options = None
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['history']._serialized_options = b'\320\363\030\010'
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['environment']._loaded_options = None
-  _globals['_STORESNAPSHOTRECORD'].fields_by_name['environment']._serialized_options = b'\320\363\030\010'
-  _globals['_STOREENTRY']._serialized_start=71
-  _globals['_STOREENTRY']._serialized_end=180
-  _globals['_CHANGE']._serialized_start=183
-  _globals['_CHANGE']._serialized_end=1180
-  _globals['_CHANGE_KIND']._serialized_start=1128
-  _globals['_CHANGE_KIND']._serialized_end=1170
-  _globals['_STORESNAPSHOTRECORD']._serialized_start=1183
-  _globals['_STORESNAPSHOTRECORD']._serialized_end=2198
-  _globals['_HISTORYRING']._serialized_start=2201
-  _globals['_HISTORYRING']._serialized_end=2330
-  _globals['_HISTORYBLOCK']._serialized_start=2332
-  _globals['_HISTORYBLOCK']._serialized_end=2432
-  _globals['_HISTORYCHANGES']._serialized_start=2435
-  _globals['_HISTORYCHANGES']._serialized_end=2715
-  _globals['_HISTORYCHANGES_ROW']._serialized_start=2566
-  _globals['_HISTORYCHANGES_ROW']._serialized_end=2677
-  _globals['_HISTORYCHANGES_OBJECT']._serialized_start=2679
-  _globals['_HISTORYCHANGES_OBJECT']._serialized_end=2715
+  _globals['_STOREENTRY']._serialized_start=52
+  _globals['_STOREENTRY']._serialized_end=161
+  _globals['_CHANGE']._serialized_start=164
+  _globals['_CHANGE']._serialized_end=1077
+  _globals['_CHANGE_KIND']._serialized_start=1025
+  _globals['_CHANGE_KIND']._serialized_end=1067
+  _globals['_STORESNAPSHOTRECORD']._serialized_start=1080
+  _globals['_STORESNAPSHOTRECORD']._serialized_end=1999
+  _globals['_HISTORYRING']._serialized_start=2002
+  _globals['_HISTORYRING']._serialized_end=2131
+  _globals['_HISTORYBLOCK']._serialized_start=2133
+  _globals['_HISTORYBLOCK']._serialized_end=2233
+  _globals['_HISTORYCHANGES']._serialized_start=2236
+  _globals['_HISTORYCHANGES']._serialized_end=2516
+  _globals['_HISTORYCHANGES_ROW']._serialized_start=2367
+  _globals['_HISTORYCHANGES_ROW']._serialized_end=2478
+  _globals['_HISTORYCHANGES_OBJECT']._serialized_start=2480
+  _globals['_HISTORYCHANGES_OBJECT']._serialized_end=2516
 # @@protoc_insertion_point(module_scope)

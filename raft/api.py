@@ -55,7 +55,7 @@ class Member:
     learner: bool = False
     """A learner has no vote until it has received all committed entries."""
     level: int = 0
-    """The highest feature level (core.levels) that the member supports; 0 if unknown."""
+    """The format of the member's version; 0 if unknown."""
 
 
 @dataclass(frozen=True, slots=True)

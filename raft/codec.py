@@ -141,7 +141,6 @@ def encode_message(message: m.Message) -> pb.RaftMessage:
             wire.stale_term.SetInParent()
         case m.ReadRequest():
             wire.read_request.round = message.round
-            wire.read_request.accepts_commit = message.accepts_commit
         case m.ReadReply():
             wire.read_reply.round = message.round
             wire.read_reply.index = message.index
@@ -179,7 +178,7 @@ def decode_message(wire: pb.RaftMessage) -> m.Message:
         case "stale_term":
             return m.StaleTerm(term)
         case "read_request":
-            return m.ReadRequest(term, wire.read_request.round, wire.read_request.accepts_commit)
+            return m.ReadRequest(term, wire.read_request.round)
         case "read_reply":
             return m.ReadReply(term, wire.read_reply.round, wire.read_reply.index, wire.read_reply.commit_index)
     raise InvalidArgument("a message of unknown kind; is another version of pyswarm running?")

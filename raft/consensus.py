@@ -15,7 +15,6 @@ from core.errors import (
     ShuttingDown,
     UnknownOutcome,
 )
-from core.levels import LEVEL
 from core.logs import logger
 from identity.credentials import Credentials
 from proto import raft_pb2 as pb
@@ -26,11 +25,11 @@ from raft.algorithm.algorithm import Algorithm
 from raft.api import MAX_COMMAND, MAX_REQUEST_ID, Leadership, Member, StateMachine, Timing
 from raft.applier import Applier
 from raft.cluster_view import ClusterView
+from raft.formats import Formats
 from raft.joining import join_cluster
-from raft.levels import Levels
 from raft.members import Members
 from raft.membership import Change, Configuration, Peer
-from raft.messages import Message, PreVoteRequest, VoteRequest
+from raft.messages import Append, Message, TimeoutNow
 from raft.proposals import Proposals
 from raft.rotation import rotate_key
 from raft.snapshots import Snapshots
@@ -68,9 +67,11 @@ class RaftNode:
         self._thread = RaftThread(self._algorithm, loop, self._fail)
         self._links = Links(self.own, credentials, self._algorithm.post, self._moved, self._was_removed)
         self._view = ClusterView(self.own, self._links.reachable, state.membership.current)
-        self.levels = Levels(self.own.node_id, lambda: self.configuration.peers)
+        self.formats = Formats(self.own.node_id)
         self._proposals = Proposals(self._view, self._applier, self._algorithm, timing)
-        self._members = Members(self._view, self._proposals, self._links, self.levels, credentials, timing, self._spawn)
+        self._members = Members(
+            self._view, self._proposals, self._links, self.formats, credentials, timing, self._spawn
+        )
         self._servicer = Servicer(self)
         self._snapshots = Snapshots(state, self._applier, self._links, self._algorithm.post, self._spawn)
         self._watchers: list[Callable[[Leadership], None]] = []
@@ -231,8 +232,8 @@ class RaftNode:
     def members(self) -> tuple[Member, ...]:
         return self._members.list()
 
-    async def add_member(self, node_id: str, addr: str, incarnation: int, level: int = LEVEL) -> None:
-        await self._members.add(node_id, addr, incarnation, level)
+    async def add_member(self, node_id: str, addr: str, incarnation: int) -> None:
+        await self._members.add(node_id, addr, incarnation)
 
     async def remove_member(self, node_id: str) -> None:
         if node_id == self.own.node_id:
@@ -347,13 +348,21 @@ class RaftNode:
         self._view.check_running()
 
     async def received(self, sender: str, message: Message, size: int) -> None:
-        if self.levels.is_outdated(sender) and isinstance(message, VoteRequest | PreVoteRequest):
-            return  # the sender runs an old version: as leader, it would lose stored fields that it does not know
         self._received += size
         self._algorithm.post(ev.Received(sender, message, size))
+        if isinstance(message, Append):
+            self._replace_earlier_version(sender, message)
         # While the disk is slow, slow down the sender instead of filling the memory.
         while self._received - self._algorithm.taken > _MAX_BACKLOG and self._view.failure is None:  # noqa: ASYNC110
             await asyncio.sleep(0.01)
+
+    def _replace_earlier_version(self, leader_id: str, append: Append) -> None:
+        """If the leader has an earlier version, start an election as if it had handed over (see raft.formats)."""
+        is_up_to_date = self._applier.index >= append.commit_index
+        now = asyncio.get_running_loop().time()
+        if is_up_to_date and self.has_quorum and self.formats.should_replace(leader_id, now):
+            log.info("the leader has an earlier version; starting an election", leader=leader_id)
+            self._algorithm.post(ev.Received(leader_id, TimeoutNow(append.term), 0))
 
     async def locate(self, addrs: Collection[str]) -> Sequence[str]:
         """Connect to members that have moved to one of `addrs`. Return the addresses at which members answer."""

@@ -11,8 +11,8 @@ from core.words import pluralize
 from identity.credentials import Credentials
 from raft.api import Member, Timing
 from raft.cluster_view import ClusterView
+from raft.formats import Formats
 from raft.joining import probe
-from raft.levels import Levels
 from raft.membership import Change, ChangePending, Peer, check_join
 from raft.proposals import Proposals
 from raft.transport.links import Links
@@ -26,7 +26,7 @@ class Members:
         view: ClusterView,
         proposals: Proposals,
         links: Links,
-        levels: Levels,
+        formats: Formats,
         credentials: Credentials,
         timing: Timing,
         spawn: Callable[[Coroutine[Any, Any, None]], None],
@@ -34,7 +34,7 @@ class Members:
         self._view = view
         self._proposals = proposals
         self._links = links
-        self._levels = levels
+        self._formats = formats
         self._credentials = credentials
         self._timing = timing
         self._spawn = spawn
@@ -49,7 +49,7 @@ class Members:
                 self._view.reachable(peer.node_id),
                 peer.node_id == leader,
                 peer.learner,
-                self._levels.of(peer.node_id),
+                self._formats.of(peer.node_id),
             )
             for peer in peers
         )
@@ -58,7 +58,7 @@ class Members:
         """Only the committed configuration counts."""
         return node_id in self._view.committed.voters
 
-    async def add(self, node_id: str, addr: str, incarnation: int, level: int) -> None:
+    async def add(self, node_id: str, addr: str, incarnation: int) -> None:
         """Add a learner and wait until it is a voter. If the member exists, update its address."""
         self._view.check_leader()
         peer = Peer(node_id, addr, incarnation, learner=True)
@@ -66,11 +66,7 @@ class Members:
         held = self._view.configuration.peers.get(node_id)
         if held is None or held.addr != addr:
             await probe(self._credentials, peer)
-            self._levels.begin_join(node_id, level)
-            try:
-                await self._proposals.change(Change(peer if held is None else replace(held, addr=addr)))
-            finally:
-                self._levels.end_join(node_id)
+            await self._proposals.change(Change(peer if held is None else replace(held, addr=addr)))
         # `caught_up` makes the new member a voter. If the leader changes, the new leader does this.
         await self._view.until(lambda: self.is_voter(node_id), self._timing.catch_up)
 

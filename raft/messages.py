@@ -113,8 +113,6 @@ class ReadRequest(Message):
 
     round: int
     """Increases with each request of a member."""
-    accepts_commit: bool = True
-    """Whether the member uses `ReadReply.commit_index`. Versions up to 0.2.0 do not."""
 
 
 @dataclass(frozen=True, slots=True)

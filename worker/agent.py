@@ -297,9 +297,7 @@ class Agent:
             description=codec.encode(description),
             addr=self.addr,
             machine_id=self._machine_id,
-            accepts_streams=True,
             accepts_ingress_changes=True,
-            accepts_following=True,
             accepts_images=self._accepts_images,
         )
 

@@ -61,7 +61,9 @@ class Cluster:
     unlock_key: bytes = field(default=b"", repr=False)
     """A key of 32 bytes that encrypts the managers' keys on disk; empty if autolock is off."""
     level: int = LEVEL
-    """The feature level (core.levels) that all managers support. A stored 0 means 1."""
+    """The format of the state. A stored 0 means 1."""
+    migrating_from: int = 0
+    """The earlier format, until the last migration has ended; else 0."""
     address_pools: tuple[str, ...] = ()
     """The ranges of the networks' subnets; empty for the default range."""
     subnet_size: int = 0

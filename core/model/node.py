@@ -53,6 +53,8 @@ class Node:
     """How far (ns) the node's clock is ahead of the leader's; 0 if they differ by a few seconds at most."""
     nat_address: str = ""
     """The address from which the node has connected to the leader, unless it is one of the host's own."""
+    other_version_since: int = 0
+    """Since when (ns) the node has another version than the leader, so that it learns of no change; else 0."""
 
     @property
     def has_hung_disk(self) -> bool:

@@ -27,7 +27,6 @@ from identity.access import Context
 from manager.control.api import LeaderApi
 from manager.control.calls import LEADER_CALLS, LeaderCalls
 from manager.control.forwarding import Call, LeaderCall, NotConnected, P, Retry, T
-from manager.state.version_skew import check_known
 from proto import control_pb2 as pb
 from proto import dispatcher_pb2
 from proto.control_pb2_grpc import ControlStub
@@ -59,7 +58,6 @@ class RemoteControl(LeaderCalls):
         """
         assert isinstance(call, LeaderCall)
         request: Message = call.request(*args, **kwargs)
-        check_known(request, self._level(), self._manager)
         try:
             with _detect_closed_channel():
                 response: Message = await getattr(self._stub, call.rpc)(request, timeout=TIMEOUT)

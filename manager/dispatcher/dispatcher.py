@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any, Generic
 
 from core.clock import Clock
-from core.errors import FailedPrecondition, NotLeader, Unavailable
+from core.errors import NotLeader, Unavailable
 from core.ids import IdSource
 from core.logs import logger
 from core.model import NodeDescription, Role
@@ -93,8 +93,6 @@ class Dispatcher(Generic[Feeds]):
         name = node.description.hostname if node is not None and node.description is not None else node_id
         if session is None:
             raise Unavailable(f"node {name} is not connected to the managers")
-        if not session.accepts_streams:
-            raise FailedPrecondition(f"the version of pyswarm on node {name} does not have this feature: update it")
         session.invite(invitation)
 
     async def run(self) -> None:

@@ -166,8 +166,6 @@ class LeaderTerm(Generic[Feeds]):
             raise Removed(node_id)
         session = AgentSession(self._ids(), node_id, identity.role, self._number, self.feeds, self._wake_queue)
         session.machine = machine
-        session.accepts_streams = registration.accepts_streams
-        session.accepts_following = registration.accepts_following
         self._close(node_id, Unavailable(f"node {node_id} has opened another session"))
         self._sessions[node_id] = session
         session.send_info(session_info(self._cluster, node))

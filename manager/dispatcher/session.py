@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from hashlib import sha256
 
 from core.errors import PyswarmError
+from core.levels import LEVEL
 from core.model import Role
 from core.transport.batching import batch
 from manager.dispatcher.feed import Feed
@@ -45,8 +46,6 @@ class AgentSession:
         self._sent_info = b""
         """The digest of the session information that was sent last; empty if none was sent."""
         self._ack: int | None = None
-        self.accepts_streams = False
-        self.accepts_following = False
         self._invitations: list[StreamInvitation] = []
         self._logs: dict[str, pb.LogSubscription] = {}
         self._subscribed: set[str] = set()
@@ -96,8 +95,7 @@ class AgentSession:
         while True:
             await self._awake.wait()
             self._awake.clear()
-            messages = self._next_messages()
-            for message in batch(messages) if self.accepts_following else messages:
+            for message in batch(self._next_messages()):
                 if self.closed:
                     break
                 yield message
@@ -119,7 +117,7 @@ class AgentSession:
             before = self._sent_info
             self._sent_info = sha256(info.SerializeToString(deterministic=True)).digest()
             if not before:
-                welcome = pb.Welcome(session_id=self.id, info=info, accepts_following=True, term=self._term)
+                welcome = pb.Welcome(session_id=self.id, info=info, term=self._term, format=LEVEL)
                 yield pb.DispatcherMessage(welcome=welcome)
             elif self._sent_info != before:
                 yield pb.DispatcherMessage(info=info)

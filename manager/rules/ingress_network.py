@@ -1,8 +1,6 @@
 """The network over which the nodes forward connections to published ports, and routers send requests to tasks."""
 
-from hashlib import sha256
-
-from core.ids import ID_LENGTH, base36
+from core.ids import id_from
 from core.levels import LEVEL_0_3
 from core.model import Binding, Network, NetworkSpec, PublishMode, Service, Task, TaskSpec
 from core.settings.routes import is_router
@@ -50,4 +48,4 @@ def lacks_route_address(view: View, task: Task, service: Service) -> bool:
 
 def successor_of(network: Network) -> Network:
     """Return a network with the same spec and without subnets. Its id is derived from the old one."""
-    return Network(id=base36(int.from_bytes(sha256(network.id.encode()).digest()[:16]), ID_LENGTH), spec=network.spec)
+    return Network(id=id_from(network.id), spec=network.spec)

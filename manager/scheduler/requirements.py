@@ -24,7 +24,6 @@ from core.model import (
     TaskSpec,
 )
 from core.model.tunnels import WIREGUARD
-from core.newer_values import level_needed
 from core.settings import one_offs
 from core.settings.engine_needs import engine_needs
 from core.settings.network_options import is_encrypted
@@ -172,11 +171,7 @@ def _of_spec(task: Task, features: FeaturesByNetwork) -> Requirements:
 
 def _level(task: Task, is_routed: bool) -> int:
     """Return the feature level that a node needs for the task's spec, ports and routes."""
-    level = level_needed(task.spec)
-    for port in task.ports:
-        level = max(level, level_needed(port))
-    if is_routed:
-        level = max(level, LEVEL_0_3)
+    level = LEVEL_0_3 if is_routed else FIRST
     if settings_of(task.spec).quorum:  # an earlier agent would stop an unhealthy member
         level = max(level, LEVEL_0_5)
     return level

@@ -8,7 +8,7 @@ from functools import partial
 import grpc
 
 from core.clock import Clock, SteadyClock, WallClock
-from core.errors import FailedPrecondition, NotLeader, PyswarmError, Unavailable
+from core.errors import NotLeader, PyswarmError, Unavailable
 from core.event_loop import catch_up_with_grpc
 from core.faults import Part, keep_all_running, keep_running
 from core.ids import new_id
@@ -21,7 +21,6 @@ from core.progress import describe_log
 from identity.access import AccessInterceptor
 from identity.channels import SERVER_OPTIONS, listen, with_longer_timeouts
 from identity.credentials import Credentials
-from identity.model import NodeIdentity
 from manager.ca import Authority, NodeCAService, authorize, bootstrap_server, only_root
 from manager.control import Control, RoutedControl, add_control_to_server
 from manager.controllers import new_controllers
@@ -42,21 +41,19 @@ from manager.server.cluster_clock import ClusterClock
 from manager.server.config import Bootstrap, ManagerConfig, timing_for
 from manager.server.joining import announce, join
 from manager.server.leader import LeaderLoop
-from manager.server.levels import LevelKeeper
 from manager.server.measuring import measure_memory
+from manager.server.migrating import Migrator
 from manager.server.roles import RoleManager
 from manager.state.backup import BlobData, write_copy
 from manager.state.log_keys import with_log_key
 from manager.state.replicator import Replicator
 from manager.state.store import Commit, Store, Transaction
-from manager.state.store.level import level_of
+from manager.state_migrations import needs_migration
 from manager.streams.logbroker import LogBroker
 from manager.streams.node_streams import OPEN_SECONDS, Streams
 from manager.streams.watch import StoreWithHistory, Watches
 from manager.workloads.autoscaler.readings import Readings
 from manager.workloads.autoscaler.sampler import UsageSampler
-from proto import access_pb2
-from proto.access_pb2 import Access
 from proto.attachments_pb2_grpc import add_AttachmentsServicer_to_server
 from proto.ca_pb2_grpc import add_NodeCAServicer_to_server
 from proto.dispatcher_pb2_grpc import add_DispatcherServicer_to_server
@@ -66,6 +63,7 @@ from raft import Leadership, Locked, Member, open_member, replay_log
 
 _LEAD_TIMEOUT = 30.0
 _STOP_GRACE = 0.5
+_MIGRATION_RETRY = 0.2
 
 log = logger("manager")
 
@@ -101,7 +99,7 @@ class Manager:
             ),
         )
         self.clock = clock = ClusterClock(self.store, steady_clock, WallClock())
-        replicator = Replicator(self.store, self._raft, clock)
+        replicator = Replicator(self.store, self._raft, clock, Migrator(self.store, self._raft, clock).migrate)
         self.replicator = replicator
         self.traffic = TrafficTable(self.store)
         self._readings = Readings()
@@ -136,7 +134,6 @@ class Manager:
                 *new_controllers(new_id, self._dispatcher.is_suspect, self.traffic.totals, self._readings),
             ),
         )
-        self._levels = LevelKeeper(self.store, replicator, self._raft)
         self._servers: list[grpc.aio.Server] = []
         self._leading: asyncio.Task[None] | None = None
         self._announcing: asyncio.Task[None] | None = None
@@ -256,7 +253,7 @@ class Manager:
     async def _serve(self) -> None:
         config = self._config
         clock = WallClock()
-        interceptor = AccessInterceptor(self._authorize, clock, self._only_root)
+        interceptor = AccessInterceptor(partial(authorize, self.store), clock, self._only_root)
         self._watch_cluster(interceptor.end_outdated_streams)
         server = grpc.aio.server(
             interceptors=[SessionAdmission(), interceptor],
@@ -299,7 +296,6 @@ class Manager:
         if self.store.cluster is not None:
             spec = self.store.cluster.spec
             self._raft.set_snapshots(spec.snapshot_interval, spec.keep_old_snapshots)
-            self._raft.levels.required = level_of(self.store)
 
     def _follow_size(self, commit: Commit) -> None:
         self._raft.set_timing(timing_for(self._credentials.timeout_factor, *self.store.size()))
@@ -311,7 +307,6 @@ class Manager:
             log.info("this manager leads", term=leadership.term)
             self.clock.take_over()
             self._leading = asyncio.create_task(keep_running("the leader's work", self._lead))
-            self._led.set()
         elif not leadership.is_leader and self._leading is not None:
             log.info("this manager no longer leads", leader=leadership.leader_addr)
             self.clock.hand_over()
@@ -319,6 +314,8 @@ class Manager:
             self._leading = None
 
     async def _lead(self) -> None:
+        await self._until_migrated()
+        self._led.set()
         clock = WallClock()
         acme = AcmeIssuer(self.store, self.replicator, clock, self._local_control, self._pending_routes)
         issuers: dict[str, Issuer] = {ACME: acme, INTERNAL: InternalIssuer(self.store, clock)}
@@ -329,13 +326,24 @@ class Manager:
             "the controllers": self._loop.run,
             "the sampling of usage": self._sampler.run,
             "the change of roles": self._roles.run,
-            "the raising of the feature level": self._levels.run,
             "the issuing of certificates": lambda: IssuingLoop(self.store, self.replicator, clock, issuers).run(),
             "the ACME client": acme.run,
             "the making of the router's image": self._router_images.run if self._router_images else None,
             **self._leader_work(self),
         }
         await keep_all_running(parts)
+
+    async def _until_migrated(self) -> None:
+        """Wait until the state has this version's format. Until then, no node has a session, and nothing changes."""
+        reason = ""
+        while needs_migration(self.store):
+            try:
+                await self.replicator.update(lambda tx: None)  # the replicator migrates first
+            except PyswarmError as error:
+                if error.message != reason:
+                    reason = error.message
+                    log.warning("the cluster's state is not migrated yet", reason=reason)
+                await asyncio.sleep(_MIGRATION_RETRY)
 
     async def _dispatch(self) -> None:
         try:
@@ -358,14 +366,6 @@ class Manager:
 
     def _only_root(self) -> bytes:
         return only_root(self.store.cluster, self._credentials.bundle.certificate)
-
-    def _authorize(self, identity: NodeIdentity, access: Access.ValueType) -> None:
-        authorize(self.store, identity, access)
-        if access == access_pb2.MANAGERS and self._raft.levels.is_outdated(identity.node_id):
-            raise FailedPrecondition(
-                f"manager {identity.node_id} runs a version of pyswarm that is too old for this cluster: update "
-                "pyswarm on that node"
-            )
 
 
 def _address(host: str, port: int) -> str:

@@ -13,7 +13,6 @@ from typing import BinaryIO
 from core.codec import encode
 from core.errors import FailedPrecondition
 from core.ids import new_id
-from core.levels import LEVEL
 from core.model import (
     Availability,
     BackupSnapshot,
@@ -44,10 +43,11 @@ from manager.ca import first_manager, rotate_tokens, with_removed_node
 from manager.releases.restored import hold_back, one_shots_in
 from manager.rules.nodes import hostname_of
 from manager.rules.releases import newest_release
-from manager.server.levels import raise_level
 from manager.state.backup import BlobData, read_copy
 from manager.state.log_keys import with_log_key
 from manager.state.store import Change, Store, Transaction, View, encode_entry
+from manager.state.store.entry import split_changes
+from manager.state_migrations import Step, migration_steps
 from manager.storage import targets
 from manager.storage.volumes.recovery import awaiting_restore
 from manager.transactions.nodes import forget_node
@@ -70,7 +70,8 @@ def remove_other_managers(
     store = Store()
 
     def last_changes() -> list[bytes]:
-        return _entries(_changes(store, lambda tx: without_other_managers(tx, identity.node_id, now)), now, store)
+        changes = _changes(store, lambda tx: without_other_managers(tx, identity.node_id, now))
+        return [encode_entry(part, now, store.spec) for part in split_changes(changes, MAX_COMMAND, store.spec)]
 
     with_log_key(log_keys, lambda key: force_new_cluster(folder, addr, identity, store, last_changes, key))
 
@@ -129,7 +130,9 @@ def start_from(
     key, csr = new_key_and_csr()
     node, issued = first_manager(_cluster(store), new_id(), csr, Availability.ACTIVE, now)
     node = replace(node, status=NodeStatus(addr=host))
-    for decide in (partial(with_first_node, first=node, now=now, blobs=blobs), adapt):
+    replace_nodes = partial(with_first_node, first=node, now=now, blobs=blobs)
+    steps: list[Step] = [*migration_steps(store, now), replace_nodes, adapt]
+    for decide in steps:
         if changes := _changes(store, decide):
             store.apply(store.index + 1, b"", encode_entry(changes, now, store.spec))
     credentials = Credentials(key, issued.certificate, issued.root)
@@ -144,7 +147,6 @@ def with_first_node(tx: Transaction, first: Node, now: int, blobs: Set[str] = fr
     replace them. Drop users' tokens, which may have been revoked since. `first` becomes the holder of the images whose
     digests are all in `blobs`. New backups get other tags than those of the original cluster, which may still run.
     """
-    raise_level(tx, LEVEL)  # at once, because a write at a lower level would drop the time of the restore
     cluster = rotate_tokens(_cluster(tx), worker=True, manager=True)
     cluster = replace(cluster, restored_at=now, former_nodes=_labels_of_nodes(tx))
     for volume in tx.all(Volume):
@@ -236,11 +238,3 @@ def _changes(store: Store, decide: Callable[[Transaction], None]) -> list[Change
         return transaction.changes()
     finally:
         transaction.rollback()
-
-
-def _entries(changes: Sequence[Change], now: int, store: Store) -> list[bytes]:
-    entry = encode_entry(changes, now, store.spec)
-    if len(entry) <= MAX_COMMAND or len(changes) == 1:
-        return [entry]
-    half = len(changes) // 2
-    return [*_entries(changes[:half], now, store), *_entries(changes[half:], now, store)]

@@ -9,12 +9,10 @@ from itertools import chain
 from math import inf
 
 from core.clock import SECOND, SETTLING_TIME
-from core.levels import LEVEL_0_7
 from core.model import ClusterTime
 from manager.rules.cluster_time import cluster_time, time_of_cluster
 from manager.state.store import Transaction, View
 from manager.state.store.kinds import KINDS
-from manager.state.store.level import level_of
 from manager.state.store.times import Step, moved
 from manager.storage.schedules import realign_backups
 from manager.workloads.cron_runs import realign_jobs
@@ -45,11 +43,11 @@ class Timekeeper:
         now = wall
         if last := _last_time(view):
             self._wanted, now = _cold_start(self._found, last, wall)
-        return (now if level_of(view) >= LEVEL_0_7 else wall) - self._found.offset
+        return now - self._found.offset
 
     def is_due(self, view: View, steady: int, wall: int) -> bool:
         """Return whether `record` must be called before the controllers run."""
-        if view.cluster is None or level_of(view) < LEVEL_0_7:
+        if view.cluster is None:
             return False
         return self._present(view) != time_of_cluster(view) or self._step_size(view, steady, wall) != 0
 

@@ -2,7 +2,7 @@
 
 import asyncio
 import secrets
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain
 from typing import Any, TypeVar
@@ -12,11 +12,13 @@ from core.codec import dump
 from core.errors import NotLeader, ResourceExhausted, UnknownOutcome
 from core.model import StoreObject, Task
 from manager.state.store import Change, Event, Store, Transaction, encode_entry
-from manager.state.store.level import TooNew, at_level, check_level, level_of
+from manager.state.store.level import TooNew
 from manager.state.version_skew import too_new_error
 from raft import Consensus
 
 T = TypeVar("T")
+Propose = Callable[[Sequence[Change]], Awaitable[None]]
+"""Commits the changes as one log entry."""
 
 _FULL = 256 << 10
 """An entry of this size (bytes) gets no more requests."""
@@ -43,10 +45,18 @@ class _Round:
 class Replicator:
     """Proposes one entry at a time. Requests that arrive meanwhile share the next entry.
 
-    Each request sees the writes of the requests before it.
+    Each request sees the writes of the requests before it. `migrate` runs before each entry, so that no request
+    sees or changes the state of an earlier version. If it raises, the requests fail.
     """
 
-    def __init__(self, store: Store, consensus: Consensus, clock: Clock) -> None:
+    def __init__(
+        self,
+        store: Store,
+        consensus: Consensus,
+        clock: Clock,
+        migrate: Callable[[Propose], Awaitable[None]] | None = None,
+    ) -> None:
+        self._migrate = migrate
         self._store = store
         self._consensus = consensus
         self._clock = clock
@@ -86,6 +96,8 @@ class Replicator:
         try:
             self._check_leadership()
             await self._settle()
+            if self._migrate is not None:
+                await self._migrate(self._propose)
         except Exception as error:
             waiting, self._waiting = self._waiting, []
             _fail(waiting, error)
@@ -153,7 +165,6 @@ class Replicator:
                     continue
                 try:
                     result = request.decide(transaction)
-                    check_level(transaction.events_since(mark), level_of(transaction))
                 except TooNew as error:
                     transaction.rollback(mark)
                     _fail((request,), too_new_error(error, self._consensus.members(), self._store))
@@ -167,7 +178,7 @@ class Replicator:
                 else:
                     transaction.rollback(mark)
                     self._waiting.append(request)
-            return _Round(decided, at_level(transaction.changes(), level_of(transaction)))
+            return _Round(decided, transaction.changes())
         finally:
             transaction.rollback()
 

@@ -2,16 +2,11 @@
 
 from collections.abc import Collection, Iterable
 
-from google.protobuf.message import Message
-
 from core.errors import FailedPrecondition
-from core.levels import FIRST, LEVEL_0_3, LEVEL_NETWORKS, LEVEL_UDP
+from core.levels import FIRST, LEVEL, LEVEL_0_3, LEVEL_NETWORKS, LEVEL_UDP
 from core.model import Binding, PortError, Protocol
-from core.newer_values import newer_than
-from core.settings import proxy_protocol, routes
 from manager.state.store import STORED, Kind, View
-from manager.state.store.level import TooNew, level_for, level_of
-from proto import control_pb2 as pb
+from manager.state.store.level import TooNew, level_of
 from raft import Member
 
 _SERVED_SINCE = {Protocol.UDP: LEVEL_UDP, Protocol.SCTP: LEVEL_NETWORKS}
@@ -42,41 +37,8 @@ def too_new_error(error: TooNew, members: Iterable[Member], view: View) -> Faile
 
 def check_kind(kind: Kind, members: Iterable[Member], view: View) -> None:
     """Raise FailedPrecondition if the cluster's feature level is too low for this kind of object."""
-    needed = level_for(kind)
-    if level_of(view) >= needed:
-        return
-    outdated = ", ".join(_outdated(needed, members, view))
-    advice = f"update pyswarm on {outdated}" if outdated else "they were updated just now; try again in a moment"
-    raise FailedPrecondition(f"the cluster has no {STORED[kind].noun}s until all managers support them: {advice}")
-
-
-def check_known(message: Message, level: int, leader: str) -> None:
-    """Raise FailedPrecondition if `message` has values that need a higher feature level than `level`.
-
-    The leader would silently drop such values. `level` is the leader's feature level, and `leader` its address.
-    """
-    what = _newer_value(message, level)
-    if what:
-        raise FailedPrecondition(
-            f"{what} cannot be stored: the leader, {leader}, runs a version of pyswarm that does not support it. "
-            "Update pyswarm there, or leave this value out"
-        )
-
-
-def _newer_value(message: Message, level: int) -> str:
-    """Return the name of a value that `level` does not support, or an empty string."""
-    if isinstance(message, pb.CreateServiceRequest | pb.DryRunServiceRequest | pb.UpdateServiceRequest):
-        needs_newer_leader = proxy_protocol.LABEL in message.spec.labels and level < LEVEL_UDP
-        if needs_newer_leader:
-            return f"label {proxy_protocol.LABEL}"
-        for route in routes.valid_routes(message.spec.labels):
-            if level < routes.level_for(route):
-                return routes.described(route)
-    if isinstance(message, pb.CreateObjectRequest):
-        # The leader itself refuses a kind that it does not know.
-        message = getattr(message.item, message.item.WhichOneof("object") or "")
-    newer = next(iter(newer_than(max(level, FIRST), message)), None)
-    return newer.path if newer is not None else ""
+    if level_of(view) < LEVEL:
+        raise too_new_error(TooNew(STORED[kind].noun, LEVEL), members, view)
 
 
 def _outdated(level: int, members: Iterable[Member], view: View) -> list[str]:

@@ -246,7 +246,7 @@ class Guard:
             return self._drop("S1")
         if sender not in view.voters and sender not in view.learners:
             return self._drop("S11")
-        return [Read(message.round, message.accepts_commit and self.matched(sender) >= view.committed)]
+        return [Read(message.round, self.matched(sender) >= view.committed)]
 
     def _read_reply(self, sender: str, message: ReadReply) -> list[Action]:
         if message.term != self._view.term or sender != self._view.leader:

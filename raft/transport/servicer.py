@@ -9,13 +9,14 @@ from google.protobuf.message import DecodeError
 from google.protobuf.message import Message as Wire
 
 from core.errors import FailedPrecondition, InvalidArgument, PermissionDenied, PyswarmError, Unavailable
+from core.levels import LEVEL
 from core.model import Role
 from core.transport.rpc import abort
 from identity.access import Context, peer_identity
 from proto import raft_pb2 as pb
 from proto import raft_pb2_grpc
 from raft import codec
-from raft.levels import Levels
+from raft.formats import Formats
 from raft.membership import Configuration, Peer
 from raft.messages import Message
 from raft.transport.link import REMOVED_KEY
@@ -30,7 +31,7 @@ class Host(Protocol):
 
     own: Peer
     cluster_id: str
-    levels: Levels
+    formats: Formats
 
     @property
     def configuration(self) -> Configuration: ...
@@ -55,7 +56,7 @@ class Host(Protocol):
         """Handle the connection of a member that states `addr` as its address."""
         ...
 
-    async def add_member(self, node_id: str, addr: str, incarnation: int, level: int) -> None: ...
+    async def add_member(self, node_id: str, addr: str, incarnation: int) -> None: ...
     async def install(self, sender: str, parts: AsyncIterator[pb.RaftSnapshotPart]) -> pb.RaftSnapshotInstalled: ...
 
 
@@ -124,7 +125,12 @@ class Servicer(raft_pb2_grpc.RaftServicer):
             caller = self._caller(context)
             codec.check_addr(request.addr)
             self._check_no_clone(caller, request.addr)
-            await self._host.add_member(caller, request.addr, request.incarnation, request.level)
+            if request.level != LEVEL and caller not in self._host.configuration.peers:
+                raise FailedPrecondition(
+                    f"node {caller} cannot become a manager, because it runs another version of pyswarm than the "
+                    "leader: run `pyswarm node upgrade`"
+                )
+            await self._host.add_member(caller, request.addr, request.incarnation)
             peers = self._host.configuration.peers.values()
             return pb.RaftJoinResponse(members=[codec.encode_peer(peer) for peer in peers])
         except PyswarmError as error:
@@ -172,7 +178,7 @@ class Servicer(raft_pb2_grpc.RaftServicer):
             raise FailedPrecondition(f"manager {sender} has lost its earlier log; demote and promote it again")
         codec.check_addr(hello.addr)
         self._check_no_clone(sender, hello.addr)
-        self._host.levels.record(sender, hello.level)
+        self._host.formats.record(sender, hello.level)
         if known is not None:
             self._host.seen_at(sender, hello.addr)
 

@@ -28,8 +28,7 @@ from core.model import (
 )
 from manager.control.kinds import CONTROLLED
 from manager.state.store import STORED
-from manager.state.store.level import level_for
-from proto import level_pb2, store_pb2
+from proto import store_pb2
 from pyswarm.daemon.api import endpoints
 from pyswarm.daemon.api.handlers import objects
 from pyswarm.daemon.wire.kinds import SHOWN
@@ -64,8 +63,6 @@ def missing_parts(kind: Any) -> Iterator[str]:
         if field is None or field.message_type.name != kind.__name__:
             yield "proto/store.proto"
             return
-        if max(1, field.GetOptions().Extensions[level_pb2.since]) != level_for(kind):
-            yield "proto/store.proto"
     if set(field.message_type.fields_by_name) != {each.name for each in fields(kind)} - {"spec"} | _stored_spec(kind):
         yield "proto/model.proto"
     is_generic = kind not in WITHOUT_EVENTS | WITH_OWN_HANDLERS

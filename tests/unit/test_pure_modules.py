@@ -8,7 +8,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 PURE_MODULES = {
-    "core": "executors host_addresses newer_values text timing versions",
+    "core": "executors host_addresses text timing versions",
     "core/docker": "engine_swarm image_cache images oci",
     "core/gotemplate": "*",
     "core/model": "secrets_and_configs",
@@ -46,6 +46,7 @@ PURE_MODULES = {
     "manager/server": "timekeeping",
     "manager/state": "controller_runner lookup version_skew",
     "manager/state/store": "*",
+    "manager/state_migrations": "*",
     "manager/stops": "*",
     "manager/storage": "*",
     "manager/storage/paths": "*",

@@ -87,7 +87,6 @@ class Session:
         self._ended = False
         self._end_timer: asyncio.TimerHandle | None = None
         self._logs: LogPublisher | None = None
-        self._accepts_following = False
         self._wake = asyncio.Event()
         self._heartbeat_due = False
         self._timing = timing
@@ -167,7 +166,6 @@ class Session:
         if message.WhichOneof("body") != "welcome":
             raise FailedPrecondition("the manager did not accept the session in its first message")
         self._logs = LogPublisher(self._dispatcher, message.welcome.session_id, self._handler.controller)
-        self._accepts_following = message.welcome.accepts_following
         self._receivers = {key: item for each in self._followers for key, item in each.open(self._outbox).items()}
         self._handler.on_welcome(message.welcome.term)
         self._handle_info(message.welcome.info)
@@ -230,8 +228,7 @@ class Session:
             while True:
                 await self._wake.wait()
                 self._wake.clear()
-                messages = self._next_messages()
-                for message in batch(messages) if self._accepts_following else messages:
+                for message in batch(self._next_messages()):
                     await self._call.write(message)
         except (grpc.aio.AioRpcError, asyncio.InvalidStateError) as error:
             log.debug("the stream has ended", error=str(error))

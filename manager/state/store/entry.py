@@ -14,6 +14,7 @@ from manager.state.store.transaction import Change
 from proto import model_pb2, store_pb2
 
 FindSpec = Callable[[SpecKey], TaskSpec | None]
+_LATEST_TIME = 2**63 - 1
 
 
 def encode_entry(changes: Sequence[Change], proposed_at: int, known: FindSpec) -> bytes:
@@ -42,6 +43,16 @@ def encode_entry(changes: Sequence[Change], proposed_at: int, known: FindSpec) -
         packed.append({"kind": int(change.kind), field: fields})
     entry = store_pb2.StoreEntry(proposed_at=proposed_at, specs=pack_specs(specs), changes=packed)
     return entry.SerializeToString()
+
+
+def split_changes(changes: Sequence[Change], size: int, known: FindSpec) -> list[Sequence[Change]]:
+    """Divide `changes`, in their order, into parts whose entries have at most `size` bytes, or only one change."""
+    if not changes:
+        return []
+    if len(changes) == 1 or len(encode_entry(changes, _LATEST_TIME, known)) <= size:
+        return [changes]
+    half = len(changes) // 2
+    return [*split_changes(changes[:half], size, known), *split_changes(changes[half:], size, known)]
 
 
 def decode_entry(data: bytes, known: FindSpec) -> tuple[list[Change], int]:

@@ -46,7 +46,7 @@ MOVED: Mapping[type, tuple[str, ...]] = {
     JobStatus: ("last_execution",),
     Maintenance: ("started_at",),
     Meta: ("created_at", "updated_at"),
-    Node: ("returned_at", "engine_returned_at"),
+    Node: ("returned_at", "engine_returned_at", "other_version_since"),
     NodeStatus: ("down_since", "probation_end"),
     Notifier: ("sent_at",),
     PoolMove: ("moved_at",),

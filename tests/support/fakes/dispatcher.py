@@ -7,8 +7,10 @@ from typing import Any
 
 from core import codec
 from core.errors import Unavailable
+from core.levels import LEVEL
 from core.model import NetworkUpdate, Task, TaskStatus
 from core.timing import Timeouts
+from core.transport.batching import unbatch
 from proto import dispatcher_pb2 as pb
 
 _END = object()
@@ -26,7 +28,7 @@ class FakeSession:
         self._sequence = 0
 
     async def write(self, request: pb.AgentMessage) -> None:
-        self.received.append(request)
+        self.received += unbatch(request)
         self._changed.set()
         await self._connected.wait()
 
@@ -46,12 +48,17 @@ class FakeSession:
         self._put(pb.DispatcherMessage(**body))
 
     def welcome(
-        self, managers: Collection[str] = (), heartbeat_period: int = 10**9, jitter: int = 0, term: int = 0
+        self,
+        managers: Collection[str] = (),
+        heartbeat_period: int = 10**9,
+        jitter: int = 0,
+        term: int = 0,
+        format: int = LEVEL,
     ) -> None:
         """Accept the session, and send the managers' addresses and the session's times."""
         peers = [pb.ManagerPeer(node_id=addr, addr=addr) for addr in managers]
         info = pb.SessionInfo(managers=peers, heartbeat_period=heartbeat_period, reconnection_spread=jitter)
-        self.send(welcome=pb.Welcome(session_id="session", info=info, term=term))
+        self.send(welcome=pb.Welcome(session_id="session", info=info, term=term, format=format))
 
     def complete(self, *tasks: Task, running: Collection[pb.RunningTask] = ()) -> None:
         """Send all tasks of the node."""

@@ -26,6 +26,7 @@ from core.model import (
     TaskState,
     TaskStatus,
 )
+from core.transport.batching import unbatch
 from core.transport.rpc import error_of
 from identity.access import AccessInterceptor
 from identity.channels import SERVER_OPTIONS
@@ -224,7 +225,7 @@ class FakeAgent:
             raise error_of(failure) from failure
         if not isinstance(message, pb.DispatcherMessage):
             return False
-        self.seen.append(message)
+        self.seen += unbatch(message)
         return True
 
 

@@ -344,7 +344,6 @@ def test_read_reply_replaces_an_append_only_for_a_new_version_with_all_entries()
     bench.receive(A, AppendReply(5, 4, True, False))
     bench.receive(B, AppendReply(5, 3, True, False))
     assert bench.receive(A, ReadRequest(5, 7)) == [Read(7, reply_commits=True)]
-    assert bench.receive(A, ReadRequest(5, 7, accepts_commit=False)) == [Read(7, reply_commits=False)]
     assert bench.receive(B, ReadRequest(5, 7)) == [Read(7, reply_commits=False)]
     assert bench.guard.send(A, ReadReply(5, 7, 3), now=0) == ReadReply(5, 7, 3, commit_index=3)
 

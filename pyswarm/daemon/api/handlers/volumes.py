@@ -15,7 +15,6 @@ from manager.rules.nodes import hostname_of
 from manager.rules.tasks import is_live
 from manager.state.lookup import find_service
 from manager.state.store import View, lookup
-from manager.state.store.level import level_for, level_of
 from manager.storage.volumes import problems
 from manager.storage.volumes.findings import of_tasks
 from manager.validation import validate_service_spec
@@ -143,8 +142,6 @@ async def of_node(request: web.Request) -> web.Response:
 
 async def _respond_volume(request: web.Request, ref: str) -> web.Response:
     view, now = await control(request).read_state()
-    if level_of(view) < level_for(Volume):
-        raise NotFound(f"volume {ref} not found: the cluster has no volumes until all managers run pyswarm 0.3")
     try:
         volume = lookup(view, Volume, ref)
     except NotFound:

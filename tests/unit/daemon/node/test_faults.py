@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from core.model import Node, NodeState
-from manager.server.levels import LevelKeeper
+from manager.server.roles import RoleManager
 from pyswarm.daemon.node import local, member
 from pyswarm.daemon.node.role import ManagerRole
 from pyswarm.daemon.node_api import JoinRequest
@@ -89,11 +89,11 @@ async def test_exception_in_the_start_of_a_manager_is_shown_on_the_other_manager
 async def test_only_manager_leads_again_after_an_exception(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     failures = [KeyError("eth0:1")]
 
-    async def run(_: LevelKeeper) -> None:
+    async def run(_: RoleManager) -> None:
         if failures:
             raise failures.pop()
 
-    monkeypatch.setattr(LevelKeeper, "run", run)
+    monkeypatch.setattr(RoleManager, "run", run)
     async with local_nodes(tmp_path, 1, monkeypatch) as (node,):
         await node.init()
         await eventually("the agent has a session", lambda: node.api.connected)

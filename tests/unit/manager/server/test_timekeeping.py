@@ -9,7 +9,6 @@ from typing import get_type_hints
 import pytest
 
 from core.clock import SECOND, SETTLING_TIME
-from core.levels import LEVEL_0_6
 from core.model import (
     Mount,
     RestartPolicy,
@@ -100,14 +99,6 @@ def test_all_managers_move_their_times_and_no_version_changes(step: int):
     assert list(cluster.store.freeze()()) == list(cluster.follower.freeze()())
     step_clock(cluster, -step)
     assert cluster.service(before.id) == before
-
-
-def test_time_stays_steady_while_managers_of_an_earlier_version_take_part():
-    cluster = SmallCluster()
-    cluster.write(lambda tx: tx.change(tx.cluster, level=LEVEL_0_6))
-    before = cluster.now
-    step_clock(cluster, 80 * DAY)
-    assert (cluster.now, cluster.store.cluster.time) == (before, None)
 
 
 def test_clock_that_steps_back_and_forth_by_seconds_is_followed_only_every_ten_minutes():

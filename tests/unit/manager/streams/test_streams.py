@@ -289,7 +289,7 @@ async def test_leader_invites_connected_nodes_whose_version_has_streams():
     invitation = StreamInvitation(id="s", ticket=b"t", addr="m:2377")
     async with leading() as leader, leader.silent_agent("n1") as agent:
         described = encode(NodeDescription(hostname="host"))
-        await agent.send(register=Register(description=described, accepts_streams=True))
+        await agent.send(register=Register(description=described))
         await agent.welcomed()
         with pytest.raises(Unavailable, match="n2 is not connected"):
             leader.dispatcher.invite("n2", invitation)

@@ -12,6 +12,7 @@ import pytest
 from core import codec
 from core.clock import SteadyClock
 from core.errors import NotLeader
+from core.levels import LEVEL
 from core.model import Secret, SecretSpec, TaskState, TaskStatus
 from core.transport.rpc import abort
 from identity.channels import CHANNEL_OPTIONS
@@ -46,7 +47,7 @@ class Leader(DispatcherServicer):
         async for request in requests:
             match request.WhichOneof("body"):
                 case "register":
-                    yield pb.DispatcherMessage(welcome=pb.Welcome(session_id="session"))
+                    yield pb.DispatcherMessage(welcome=pb.Welcome(session_id="session", format=LEVEL))
                     for secret in self.secrets:
                         part = pb.Assignments(secrets=[codec.encode(secret)], more=True)
                         yield pb.DispatcherMessage(assignments=part)

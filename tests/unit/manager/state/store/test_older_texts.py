@@ -1,11 +1,10 @@
 """State that earlier versions have written gets its codes when it enters. The texts here are those of 0.6.0."""
 
-from dataclasses import replace
+from dataclasses import fields, is_dataclass, replace
 
 import pytest
 
 from core.codec import encode
-from core.levels import LEVEL_0_6
 from core.model import (
     DataLeft,
     FailureStreak,
@@ -29,7 +28,6 @@ from core.settings.stops import StopReason
 from manager.dispatcher.reports import read_report
 from manager.networks.port_feed import with_port_errors
 from manager.state.store import Change, Event, EventKind, Store, encode_entry
-from manager.state.store.level import at_level
 from manager.state.store.older_texts import with_codes
 from manager.stops.gate import reject
 from manager.streams.watch.packing import Kept, pack, unpack
@@ -73,9 +71,19 @@ WITH_CODES = [
 
 def as_older(item: StoreObject) -> StoreObject:
     """Return what a cluster with a manager of version 0.6.0 stores of the object."""
-    (change,) = at_level([Change(EventKind.CREATE, item)], LEVEL_0_6)
-    assert change.object != item, "it has no code"
-    return change.object
+    older = without_codes(item)
+    assert older != item, "it has no code"
+    return older
+
+
+def without_codes(value):
+    if isinstance(value, tuple):
+        return tuple(map(without_codes, value))
+    if not is_dataclass(value):
+        return value
+    codes = ("code", "is_blocked", "is_other_copy", "was_missing", "is_cancelled", "takeover")
+    values = {f.name: f.default if f.name in codes else without_codes(getattr(value, f.name)) for f in fields(value)}
+    return replace(value, **values)
 
 
 def stored_in(store: Store, item: StoreObject) -> StoreObject:

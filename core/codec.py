@@ -79,6 +79,14 @@ def parse(message_type: type[Message], data: bytes) -> Any:
         raise InvalidArgument(f"malformed {message_type.__name__}") from error
 
 
+def has_message(kind: type) -> bool:
+    """Return whether a message can hold all fields of this dataclass."""
+    if any(field.metadata.get("shared") for field in dataclasses.fields(kind)):
+        return False
+    is_in_model = kind.__module__.startswith("core.model.")
+    return is_in_model and (hasattr(pb, kind.__name__) or hasattr(dispatcher_pb2, kind.__name__))
+
+
 def pack_tasks(tasks: Iterable[Task]) -> pb.TaskSet:
     """Return a message with the tasks, and with each of their specs once."""
     specs: dict[SpecKey, TaskSpec] = {}

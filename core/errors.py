@@ -18,6 +18,7 @@ PyswarmError
 |   +-- NoQuorum
 |   +-- Untrusted        the server's certificate is not valid for this cluster
 |   +-- ShuttingDown
+|   +-- Upgrading        the leader runs another version
 +-- DeadlineExceeded
 +-- UnknownOutcome       the change may or may not have been made
 +-- Internal             a bug in pyswarm
@@ -171,6 +172,16 @@ class Untrusted(Unavailable):
 class ShuttingDown(Unavailable):
     def __init__(self) -> None:
         super().__init__("this node is shutting down")
+
+
+class Upgrading(Unavailable):
+    """The leader runs another version than this manager, and has changed nothing. `leader` is its host:port."""
+
+    def __init__(self, leader: str) -> None:
+        super().__init__(
+            f"the cluster is being upgraded: the leader, {leader}, runs another version of pyswarm and did not execute "
+            "this request. Try again in a moment, or finish the upgrade with `pyswarm node upgrade`"
+        )
 
 
 class DeadlineExceeded(PyswarmError):

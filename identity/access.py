@@ -11,9 +11,10 @@ import grpc
 from google.protobuf import descriptor_pool
 
 from core.clock import SECOND, Clock, WallClock
-from core.errors import InvalidArgument, PermissionDenied, PyswarmError, Unauthenticated
+from core.errors import InvalidArgument, PermissionDenied, PyswarmError, ResourceExhausted, Unauthenticated
 from core.transport.rpc import abort
 from identity.certificates import Leaf, pem_signed_by, read_leaf
+from identity.channels import MAX_CALL_SIZE, MAX_REQUEST_SIZE
 from identity.model import NodeIdentity
 from proto import access_pb2
 from proto.access_pb2 import Access
@@ -46,6 +47,7 @@ class AccessInterceptor(grpc.aio.ServerInterceptor):
     """Refuses calls that the method's `(access)` option or `authorize` does not allow.
 
     A stream ends when the caller's certificate expires. A PyswarmError from a handler becomes the call's gRPC status.
+    A request is parsed only after the caller was admitted, and only the RPCs for managers accept large requests.
     """
 
     def __init__(self, authorize: Authorize, clock: Clock | None = None, root: Callable[[], bytes] = bytes) -> None:
@@ -85,9 +87,10 @@ class AccessInterceptor(grpc.aio.ServerInterceptor):
             return None
         access = required_access(handler_call_details.method)
         is_stream = handler.request_streaming or handler.response_streaming
+        max_size = MAX_CALL_SIZE if access == access_pb2.MANAGERS else MAX_REQUEST_SIZE
         if is_stream and access != access_pb2.ANYONE:
-            return _wrap(handler, lambda context: self._admitted_while_valid(context, access))
-        return _wrap(handler, lambda context: self._admitted(context, access))
+            return _wrap(handler, max_size, lambda context: self._admitted_while_valid(context, access))
+        return _wrap(handler, max_size, lambda context: self._admitted(context, access))
 
     @asynccontextmanager
     async def _admitted(self, context: Context, access: Access.ValueType) -> AsyncIterator[None]:
@@ -148,20 +151,28 @@ def _peer_certificate(context: Context) -> bytes:
     return bytes(certificates[0])
 
 
-def _wrap(handler: Handler, admitted: Callable[[Context], AbstractAsyncContextManager[None]]) -> Handler:
+def _wrap(handler: Handler, max_size: int, admitted: Callable[[Context], AbstractAsyncContextManager[None]]) -> Handler:
     make, behaviour = _parts(handler)
+
+    def parse(data: bytes) -> Any:
+        if len(data) > max_size:
+            raise ResourceExhausted(f"the request has {len(data)} bytes: at most {max_size} are allowed")
+        return data if handler.request_deserializer is None else handler.request_deserializer(data)
+
+    def handle(request: Any, context: Context) -> Any:
+        return behaviour(request if handler.request_streaming else parse(request), context)
 
     async def respond_once(request: Any, context: Context) -> Any:
         try:
             async with admitted(context):
-                return await behaviour(request, context)
+                return await handle(request, context)
         except PyswarmError as error:
             await abort(context, error)
 
     async def respond_many(request: Any, context: Context) -> None:
         try:
             async with admitted(context):
-                responses = behaviour(request, context)
+                responses = handle(request, context)
                 if not inspect.isasyncgen(responses):
                     await responses  # the handler writes its responses to the context
                     return
@@ -175,7 +186,8 @@ def _wrap(handler: Handler, admitted: Callable[[Context], AbstractAsyncContextMa
             await abort(context, error)
 
     wrapped = respond_many if handler.response_streaming else respond_once
-    return make(wrapped, handler.request_deserializer, handler.response_serializer)
+    # gRPC parses a single request before it calls the handler, but those of a stream only when the handler reads them.
+    return make(wrapped, parse if handler.request_streaming else None, handler.response_serializer)
 
 
 async def _write_first(context: Context, response: Any) -> None:

@@ -12,6 +12,8 @@ Option = tuple[str, int | str]
 
 MAX_REQUEST_SIZE = 16 << 20
 MAX_RESPONSE_SIZE = 64 << 20
+MAX_CALL_SIZE = 128 << 20
+"""The limit of the requests and responses of RPCs that only managers may call. A control call can carry a release."""
 MAX_BOOTSTRAP_SIZE = 64 << 10
 _SECOND_IN_MS = 1000
 _MAX_CONNECTIONS = 1 << 16
@@ -61,8 +63,9 @@ SERVER_OPTIONS: tuple[Option, ...] = (
     ("grpc.http2.min_ping_interval_without_data_ms", 1 * _SECOND_IN_MS),
     ("grpc.http2.max_ping_strikes", 0),
     ("grpc.so_reuseport", 0),  # fail if another process uses the port
-    ("grpc.max_receive_message_length", MAX_REQUEST_SIZE),
-    ("grpc.max_send_message_length", MAX_RESPONSE_SIZE),
+    # gRPC has one limit for a whole server. `identity.access` applies MAX_REQUEST_SIZE to the RPCs that need no more.
+    ("grpc.max_receive_message_length", MAX_CALL_SIZE),
+    ("grpc.max_send_message_length", MAX_CALL_SIZE),
 )
 BOOTSTRAP_SERVER_OPTIONS: tuple[Option, ...] = (
     (_HANDSHAKE_TIMEOUT, 10 * _SECOND_IN_MS),
@@ -85,6 +88,11 @@ CHANNEL_OPTIONS: tuple[Option, ...] = (
     ("grpc.max_receive_message_length", MAX_RESPONSE_SIZE),
     ("grpc.max_send_message_length", MAX_REQUEST_SIZE),
 )
+CALL_OPTIONS: tuple[Option, ...] = (
+    ("grpc.max_receive_message_length", MAX_CALL_SIZE),
+    ("grpc.max_send_message_length", MAX_CALL_SIZE),
+)
+"""Further options of a channel for control calls."""
 _TIMEOUTS = {
     "grpc.keepalive_timeout_ms",
     "grpc.min_reconnect_backoff_ms",  # gRPC also gives up a connection attempt after this time

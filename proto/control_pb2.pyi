@@ -3,16 +3,13 @@
 isort:skip_file
 The control calls that only the leader can answer: other managers forward them through this service.
 
-A request has a field for each argument of the method of the same name in manager/control/api.py.
+The calls are the methods of LeaderApi in manager/control/api.py, so a new call changes nothing here.
 """
 
 from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
-from proto import dispatcher_pb2 as _dispatcher_pb2
-from proto import model_pb2 as _model_pb2
-from proto import store_pb2 as _store_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -25,50 +22,94 @@ else:
 DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
-class Empty(_message.Message):
+class CallRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
-    def __init__(
-        self,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___Empty: _TypeAlias = Empty  # noqa: Y015
-
-@_typing.final
-class ObjectId(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    ID_FIELD_NUMBER: _builtins.int
-    id: _builtins.str
+    FORMAT_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    ARGUMENTS_FIELD_NUMBER: _builtins.int
+    format: _builtins.int
+    """the caller's format; every version must find it under this number"""
+    name: _builtins.str
+    """the name of the method"""
+    arguments: _builtins.bytes
+    """a serialized CallFields, which the leader parses only if it has the same format"""
     def __init__(
         self,
         *,
-        id: _builtins.str = ...,
+        format: _builtins.int = ...,
+        name: _builtins.str = ...,
+        arguments: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["arguments", b"arguments", "format", b"format", "name", b"name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___ObjectId: _TypeAlias = ObjectId  # noqa: Y015
+Global___CallRequest: _TypeAlias = CallRequest  # noqa: Y015
 
 @_typing.final
-class StringList(_message.Message):
+class CallValue(_message.Message):
+    """An argument or a result. Its type in the method's signature selects the field; see manager/control/values.py.
+    None has no field.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FLAG_FIELD_NUMBER: _builtins.int
+    INTEGER_FIELD_NUMBER: _builtins.int
+    REAL_FIELD_NUMBER: _builtins.int
+    TEXT_FIELD_NUMBER: _builtins.int
+    DATA_FIELD_NUMBER: _builtins.int
+    MODEL_FIELD_NUMBER: _builtins.int
+    ITEMS_FIELD_NUMBER: _builtins.int
+    FIELDS_FIELD_NUMBER: _builtins.int
+    flag: _builtins.bool
+    integer: _builtins.str
+    """in decimal, because the integers of a signature have no common range"""
+    real: _builtins.float
+    text: _builtins.str
+    data: _builtins.bytes
+    model: _builtins.bytes
+    """the serialized message that has the name of the dataclass"""
+    @_builtins.property
+    def items(self) -> Global___CallItems: ...
+    @_builtins.property
+    def fields(self) -> Global___CallFields: ...
+    def __init__(
+        self,
+        *,
+        flag: _builtins.bool = ...,
+        integer: _builtins.str = ...,
+        real: _builtins.float = ...,
+        text: _builtins.str = ...,
+        data: _builtins.bytes = ...,
+        model: _builtins.bytes = ...,
+        items: Global___CallItems | None = ...,
+        fields: Global___CallFields | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "fields", b"fields", "flag", b"flag", "integer", b"integer", "items", b"items", "kind", b"kind", "model", b"model", "real", b"real", "text", b"text"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "fields", b"fields", "flag", b"flag", "integer", b"integer", "items", b"items", "kind", b"kind", "model", b"model", "real", b"real", "text", b"text"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["flag", "integer", "real", "text", "data", "model", "items", "fields"]  # noqa: Y015
+    _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
+
+Global___CallValue: _TypeAlias = CallValue  # noqa: Y015
+
+@_typing.final
+class CallItems(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     VALUES_FIELD_NUMBER: _builtins.int
     @_builtins.property
-    def values(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def values(self) -> _containers.RepeatedCompositeFieldContainer[Global___CallValue]: ...
     def __init__(
         self,
         *,
-        values: _abc.Iterable[_builtins.str] | None = ...,
+        values: _abc.Iterable[Global___CallValue] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
@@ -76,913 +117,10 @@ class StringList(_message.Message):
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___StringList: _TypeAlias = StringList  # noqa: Y015
+Global___CallItems: _TypeAlias = CallItems  # noqa: Y015
 
 @_typing.final
-class ListRequest(_message.Message):
-    """Docker's list filters: an object matches if it matches one value of each key."""
-
-    DESCRIPTOR: _descriptor.Descriptor
-
-    @_typing.final
-    class FiltersEntry(_message.Message):
-        DESCRIPTOR: _descriptor.Descriptor
-
-        KEY_FIELD_NUMBER: _builtins.int
-        VALUE_FIELD_NUMBER: _builtins.int
-        key: _builtins.str
-        @_builtins.property
-        def value(self) -> Global___StringList: ...
-        def __init__(
-            self,
-            *,
-            key: _builtins.str = ...,
-            value: Global___StringList | None = ...,
-        ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
-        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
-        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-        def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-    FILTERS_FIELD_NUMBER: _builtins.int
-    @_builtins.property
-    def filters(self) -> _containers.MessageMap[_builtins.str, Global___StringList]: ...
-    def __init__(
-        self,
-        *,
-        filters: _abc.Mapping[_builtins.str, Global___StringList] | None = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["filters", b"filters"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___ListRequest: _TypeAlias = ListRequest  # noqa: Y015
-
-@_typing.final
-class GetRequest(_message.Message):
-    """`ref` is an id, a name or an unambiguous prefix of an id."""
-
-    DESCRIPTOR: _descriptor.Descriptor
-
-    REF_FIELD_NUMBER: _builtins.int
-    ref: _builtins.str
-    def __init__(
-        self,
-        *,
-        ref: _builtins.str = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ref", b"ref"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___GetRequest: _TypeAlias = GetRequest  # noqa: Y015
-
-@_typing.final
-class UpdateClusterRequest(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    VERSION_FIELD_NUMBER: _builtins.int
-    SPEC_FIELD_NUMBER: _builtins.int
-    WORKER_TOKEN_FIELD_NUMBER: _builtins.int
-    MANAGER_TOKEN_FIELD_NUMBER: _builtins.int
-    UNLOCK_KEY_FIELD_NUMBER: _builtins.int
-    ROOT_CERT_FIELD_NUMBER: _builtins.int
-    ROOT_KEY_FIELD_NUMBER: _builtins.int
-    version: _builtins.int
-    worker_token: _builtins.bool
-    """The fields of manager.control.Rotations."""
-    manager_token: _builtins.bool
-    unlock_key: _builtins.bool
-    root_cert: _builtins.bytes
-    root_key: _builtins.bytes
-    @_builtins.property
-    def spec(self) -> _model_pb2.ClusterSpec: ...
-    def __init__(
-        self,
-        *,
-        version: _builtins.int = ...,
-        spec: _model_pb2.ClusterSpec | None = ...,
-        worker_token: _builtins.bool = ...,
-        manager_token: _builtins.bool = ...,
-        unlock_key: _builtins.bool = ...,
-        root_cert: _builtins.bytes = ...,
-        root_key: _builtins.bytes = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["manager_token", b"manager_token", "root_cert", b"root_cert", "root_key", b"root_key", "spec", b"spec", "unlock_key", b"unlock_key", "version", b"version", "worker_token", b"worker_token"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___UpdateClusterRequest: _TypeAlias = UpdateClusterRequest  # noqa: Y015
-
-@_typing.final
-class ListNodesResponse(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    NODES_FIELD_NUMBER: _builtins.int
-    @_builtins.property
-    def nodes(self) -> _containers.RepeatedCompositeFieldContainer[_model_pb2.Node]: ...
-    def __init__(
-        self,
-        *,
-        nodes: _abc.Iterable[_model_pb2.Node] | None = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["nodes", b"nodes"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___ListNodesResponse: _TypeAlias = ListNodesResponse  # noqa: Y015
-
-@_typing.final
-class UpdateNodeRequest(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    NODE_ID_FIELD_NUMBER: _builtins.int
-    VERSION_FIELD_NUMBER: _builtins.int
-    SPEC_FIELD_NUMBER: _builtins.int
-    FORCE_FIELD_NUMBER: _builtins.int
-    node_id: _builtins.str
-    version: _builtins.int
-    force: _builtins.bool
-    @_builtins.property
-    def spec(self) -> _model_pb2.NodeSpec: ...
-    def __init__(
-        self,
-        *,
-        node_id: _builtins.str = ...,
-        version: _builtins.int = ...,
-        spec: _model_pb2.NodeSpec | None = ...,
-        force: _builtins.bool = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force", "node_id", b"node_id", "spec", b"spec", "version", b"version"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___UpdateNodeRequest: _TypeAlias = UpdateNodeRequest  # noqa: Y015
-
-@_typing.final
-class RemoveNodeRequest(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    REF_FIELD_NUMBER: _builtins.int
-    FORCE_FIELD_NUMBER: _builtins.int
-    ref: _builtins.str
-    force: _builtins.bool
-    def __init__(
-        self,
-        *,
-        ref: _builtins.str = ...,
-        force: _builtins.bool = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force", "ref", b"ref"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___RemoveNodeRequest: _TypeAlias = RemoveNodeRequest  # noqa: Y015
-
-@_typing.final
-class CreateServiceRequest(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    SPEC_FIELD_NUMBER: _builtins.int
-    REQUEST_ID_FIELD_NUMBER: _builtins.int
-    BY_FIELD_NUMBER: _builtins.int
-    WITH_STACK_FIELD_NUMBER: _builtins.int
-    request_id: _builtins.bytes
-    by: _builtins.str
-    with_stack: _builtins.bool
-    @_builtins.property
-    def spec(self) -> _model_pb2.ServiceSpec: ...
-    def __init__(
-        self,
-        *,
-        spec: _model_pb2.ServiceSpec | None = ...,
-        request_id: _builtins.bytes = ...,
-        by: _builtins.str = ...,
-        with_stack: _builtins.bool = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "request_id", b"request_id", "spec", b"spec", "with_stack", b"with_stack"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___CreateServiceRequest: _TypeAlias = CreateServiceRequest  # noqa: Y015
-
-@_typing.final
-class DryRunServiceRequest(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    SPEC_FIELD_NUMBER: _builtins.int
-    @_builtins.property
-    def spec(self) -> _model_pb2.ServiceSpec: ...
-    def __init__(
-        self,
-        *,
-        spec: _model_pb2.ServiceSpec | None = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___DryRunServiceRequest: _TypeAlias = DryRunServiceRequest  # noqa: Y015
-
-@_typing.final
-class RoutingStatusRequest(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    SERVICE_IDS_FIELD_NUMBER: _builtins.int
-    @_builtins.property
-    def service_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
-    def __init__(
-        self,
-        *,
-        service_ids: _abc.Iterable[_builtins.str] | None = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["service_ids", b"service_ids"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___RoutingStatusRequest: _TypeAlias = RoutingStatusRequest  # noqa: Y015
-
-@_typing.final
-class AutoscaleStatusRequest(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    SERVICE_IDS_FIELD_NUMBER: _builtins.int
-    @_builtins.property
-    def service_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
-    def __init__(
-        self,
-        *,
-        service_ids: _abc.Iterable[_builtins.str] | None = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["service_ids", b"service_ids"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___AutoscaleStatusRequest: _TypeAlias = AutoscaleStatusRequest  # noqa: Y015
-
-@_typing.final
-class Load(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    METRIC_FIELD_NUMBER: _builtins.int
-    VALUE_FIELD_NUMBER: _builtins.int
-    TARGET_FIELD_NUMBER: _builtins.int
-    RESERVATION_FIELD_NUMBER: _builtins.int
-    metric: _builtins.str
-    value: _builtins.float
-    target: _builtins.float
-    reservation: _builtins.float
-    def __init__(
-        self,
-        *,
-        metric: _builtins.str = ...,
-        value: _builtins.float = ...,
-        target: _builtins.float = ...,
-        reservation: _builtins.float = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["metric", b"metric", "reservation", b"reservation", "target", b"target", "value", b"value"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___Load: _TypeAlias = Load  # noqa: Y015
-
-@_typing.final
-class AutoscaleStatus(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    SERVICE_ID_FIELD_NUMBER: _builtins.int
-    LOADS_FIELD_NUMBER: _builtins.int
-    HOLD_FIELD_NUMBER: _builtins.int
-    SHRINKS_AT_FIELD_NUMBER: _builtins.int
-    service_id: _builtins.str
-    hold: _builtins.str
-    shrinks_at: _builtins.int
-    @_builtins.property
-    def loads(self) -> _containers.RepeatedCompositeFieldContainer[Global___Load]: ...
-    def __init__(
-        self,
-        *,
-        service_id: _builtins.str = ...,
-        loads: _abc.Iterable[Global___Load] | None = ...,
-        hold: _builtins.str = ...,
-        shrinks_at: _builtins.int = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["hold", b"hold", "loads", b"loads", "service_id", b"service_id", "shrinks_at", b"shrinks_at"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___AutoscaleStatus: _TypeAlias = AutoscaleStatus  # noqa: Y015
-
-@_typing.final
-class AutoscaleStatusList(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    STATUSES_FIELD_NUMBER: _builtins.int
-    @_builtins.property
-    def statuses(self) -> _containers.RepeatedCompositeFieldContainer[Global___AutoscaleStatus]: ...
-    def __init__(
-        self,
-        *,
-        statuses: _abc.Iterable[Global___AutoscaleStatus] | None = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["statuses", b"statuses"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___AutoscaleStatusList: _TypeAlias = AutoscaleStatusList  # noqa: Y015
-
-@_typing.final
-class UpdateServiceRequest(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    SERVICE_ID_FIELD_NUMBER: _builtins.int
-    VERSION_FIELD_NUMBER: _builtins.int
-    SPEC_FIELD_NUMBER: _builtins.int
-    ROLLBACK_FIELD_NUMBER: _builtins.int
-    BY_FIELD_NUMBER: _builtins.int
-    WITH_STACK_FIELD_NUMBER: _builtins.int
-    service_id: _builtins.str
-    version: _builtins.int
-    rollback: _builtins.bool
-    """returns to the previous spec and ignores `spec`"""
-    by: _builtins.str
-    with_stack: _builtins.bool
-    @_builtins.property
-    def spec(self) -> _model_pb2.ServiceSpec: ...
-    def __init__(
-        self,
-        *,
-        service_id: _builtins.str = ...,
-        version: _builtins.int = ...,
-        spec: _model_pb2.ServiceSpec | None = ...,
-        rollback: _builtins.bool = ...,
-        by: _builtins.str = ...,
-        with_stack: _builtins.bool = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "rollback", b"rollback", "service_id", b"service_id", "spec", b"spec", "version", b"version", "with_stack", b"with_stack"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___UpdateServiceRequest: _TypeAlias = UpdateServiceRequest  # noqa: Y015
-
-@_typing.final
-class DependencySpec(_message.Message):
-    """Secrets and configs. Answers do not contain their data."""
-
-    DESCRIPTOR: _descriptor.Descriptor
-
-    SECRET_FIELD_NUMBER: _builtins.int
-    CONFIG_FIELD_NUMBER: _builtins.int
-    @_builtins.property
-    def secret(self) -> _model_pb2.SecretSpec: ...
-    @_builtins.property
-    def config(self) -> _model_pb2.ConfigSpec: ...
-    def __init__(
-        self,
-        *,
-        secret: _model_pb2.SecretSpec | None = ...,
-        config: _model_pb2.ConfigSpec | None = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "secret", b"secret", "spec", b"spec"]  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "secret", b"secret", "spec", b"spec"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_spec: _TypeAlias = _typing.Literal["secret", "config"]  # noqa: Y015
-    _WhichOneofArgType_spec: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
-    def WhichOneof(self, oneof_group: _WhichOneofArgType_spec) -> _WhichOneofReturnType_spec | None: ...
-
-Global___DependencySpec: _TypeAlias = DependencySpec  # noqa: Y015
-
-@_typing.final
-class DependencyRef(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    SECRET_FIELD_NUMBER: _builtins.int
-    CONFIG_FIELD_NUMBER: _builtins.int
-    secret: _builtins.str
-    config: _builtins.str
-    def __init__(
-        self,
-        *,
-        secret: _builtins.str = ...,
-        config: _builtins.str = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "ref", b"ref", "secret", b"secret"]  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "ref", b"ref", "secret", b"secret"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_ref: _TypeAlias = _typing.Literal["secret", "config"]  # noqa: Y015
-    _WhichOneofArgType_ref: _TypeAlias = _typing.Literal["ref", b"ref"]  # noqa: Y015
-    def WhichOneof(self, oneof_group: _WhichOneofArgType_ref) -> _WhichOneofReturnType_ref | None: ...
-
-Global___DependencyRef: _TypeAlias = DependencyRef  # noqa: Y015
-
-@_typing.final
-class CreateDependencyRequest(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    SPEC_FIELD_NUMBER: _builtins.int
-    REQUEST_ID_FIELD_NUMBER: _builtins.int
-    request_id: _builtins.bytes
-    @_builtins.property
-    def spec(self) -> Global___DependencySpec: ...
-    def __init__(
-        self,
-        *,
-        spec: Global___DependencySpec | None = ...,
-        request_id: _builtins.bytes = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["request_id", b"request_id", "spec", b"spec"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___CreateDependencyRequest: _TypeAlias = CreateDependencyRequest  # noqa: Y015
-
-@_typing.final
-class UpdateDependencyRequest(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    ITEM_ID_FIELD_NUMBER: _builtins.int
-    VERSION_FIELD_NUMBER: _builtins.int
-    SPEC_FIELD_NUMBER: _builtins.int
-    item_id: _builtins.str
-    version: _builtins.int
-    @_builtins.property
-    def spec(self) -> Global___DependencySpec: ...
-    def __init__(
-        self,
-        *,
-        item_id: _builtins.str = ...,
-        version: _builtins.int = ...,
-        spec: Global___DependencySpec | None = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["item_id", b"item_id", "spec", b"spec", "version", b"version"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___UpdateDependencyRequest: _TypeAlias = UpdateDependencyRequest  # noqa: Y015
-
-@_typing.final
-class AddDependencyVersionRequest(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    OF_FIELD_NUMBER: _builtins.int
-    DATA_FIELD_NUMBER: _builtins.int
-    REQUEST_ID_FIELD_NUMBER: _builtins.int
-    KEEP_SERVICES_FIELD_NUMBER: _builtins.int
-    BY_FIELD_NUMBER: _builtins.int
-    data: _builtins.bytes
-    request_id: _builtins.bytes
-    keep_services: _builtins.bool
-    by: _builtins.str
-    @_builtins.property
-    def of(self) -> Global___DependencyRef: ...
-    def __init__(
-        self,
-        *,
-        of: Global___DependencyRef | None = ...,
-        data: _builtins.bytes = ...,
-        request_id: _builtins.bytes = ...,
-        keep_services: _builtins.bool = ...,
-        by: _builtins.str = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["of", b"of"]  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "data", b"data", "keep_services", b"keep_services", "of", b"of", "request_id", b"request_id"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___AddDependencyVersionRequest: _TypeAlias = AddDependencyVersionRequest  # noqa: Y015
-
-@_typing.final
-class RemoveServiceRequest(_message.Message):
-    """Version 0.1.0 sends a GetRequest, so `ref` must have the same number."""
-
-    DESCRIPTOR: _descriptor.Descriptor
-
-    REF_FIELD_NUMBER: _builtins.int
-    BY_FIELD_NUMBER: _builtins.int
-    ref: _builtins.str
-    by: _builtins.str
-    def __init__(
-        self,
-        *,
-        ref: _builtins.str = ...,
-        by: _builtins.str = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "ref", b"ref"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___RemoveServiceRequest: _TypeAlias = RemoveServiceRequest  # noqa: Y015
-
-@_typing.final
-class PromoteServiceRequest(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    REF_FIELD_NUMBER: _builtins.int
-    BY_FIELD_NUMBER: _builtins.int
-    ref: _builtins.str
-    by: _builtins.str
-    def __init__(
-        self,
-        *,
-        ref: _builtins.str = ...,
-        by: _builtins.str = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "ref", b"ref"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___PromoteServiceRequest: _TypeAlias = PromoteServiceRequest  # noqa: Y015
-
-@_typing.final
-class RebalanceServiceRequest(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    REF_FIELD_NUMBER: _builtins.int
-    MAX_UNAVAILABLE_FIELD_NUMBER: _builtins.int
-    ORDER_FIELD_NUMBER: _builtins.int
-    ref: _builtins.str
-    max_unavailable: _builtins.int
-    order: _builtins.int
-    def __init__(
-        self,
-        *,
-        ref: _builtins.str = ...,
-        max_unavailable: _builtins.int = ...,
-        order: _builtins.int = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["max_unavailable", b"max_unavailable", "order", b"order", "ref", b"ref"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___RebalanceServiceRequest: _TypeAlias = RebalanceServiceRequest  # noqa: Y015
-
-@_typing.final
-class CreateNetworkRequest(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    SPEC_FIELD_NUMBER: _builtins.int
-    REQUEST_ID_FIELD_NUMBER: _builtins.int
-    request_id: _builtins.bytes
-    @_builtins.property
-    def spec(self) -> _model_pb2.NetworkSpec: ...
-    def __init__(
-        self,
-        *,
-        spec: _model_pb2.NetworkSpec | None = ...,
-        request_id: _builtins.bytes = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["request_id", b"request_id", "spec", b"spec"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___CreateNetworkRequest: _TypeAlias = CreateNetworkRequest  # noqa: Y015
-
-@_typing.final
-class CreateObjectRequest(_message.Message):
-    """`item` has only an object's spec. A Change can hold every kind, so a new kind needs no new field here."""
-
-    DESCRIPTOR: _descriptor.Descriptor
-
-    ITEM_FIELD_NUMBER: _builtins.int
-    REQUEST_ID_FIELD_NUMBER: _builtins.int
-    request_id: _builtins.bytes
-    @_builtins.property
-    def item(self) -> _store_pb2.Change: ...
-    def __init__(
-        self,
-        *,
-        item: _store_pb2.Change | None = ...,
-        request_id: _builtins.bytes = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["item", b"item"]  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["item", b"item", "request_id", b"request_id"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___CreateObjectRequest: _TypeAlias = CreateObjectRequest  # noqa: Y015
-
-@_typing.final
-class UpdateObjectRequest(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    ITEM_FIELD_NUMBER: _builtins.int
-    @_builtins.property
-    def item(self) -> _store_pb2.Change: ...
-    def __init__(
-        self,
-        *,
-        item: _store_pb2.Change | None = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["item", b"item"]  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["item", b"item"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___UpdateObjectRequest: _TypeAlias = UpdateObjectRequest  # noqa: Y015
-
-@_typing.final
-class ChangeTokensRequest(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    CHANGE_FIELD_NUMBER: _builtins.int
-    @_builtins.property
-    def change(self) -> _model_pb2.TokenChange: ...
-    def __init__(
-        self,
-        *,
-        change: _model_pb2.TokenChange | None = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["change", b"change"]  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["change", b"change"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___ChangeTokensRequest: _TypeAlias = ChangeTokensRequest  # noqa: Y015
-
-@_typing.final
-class RemoveObjectRequest(_message.Message):
-    """`kind` is the name of a field of Change."""
-
-    DESCRIPTOR: _descriptor.Descriptor
-
-    KIND_FIELD_NUMBER: _builtins.int
-    REF_FIELD_NUMBER: _builtins.int
-    kind: _builtins.str
-    ref: _builtins.str
-    def __init__(
-        self,
-        *,
-        kind: _builtins.str = ...,
-        ref: _builtins.str = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["kind", b"kind", "ref", b"ref"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___RemoveObjectRequest: _TypeAlias = RemoveObjectRequest  # noqa: Y015
-
-@_typing.final
-class CommandVolumeRequest(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    COMMAND_FIELD_NUMBER: _builtins.int
-    @_builtins.property
-    def command(self) -> _model_pb2.VolumeCommand: ...
-    def __init__(
-        self,
-        *,
-        command: _model_pb2.VolumeCommand | None = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["command", b"command"]  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["command", b"command"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___CommandVolumeRequest: _TypeAlias = CommandVolumeRequest  # noqa: Y015
-
-@_typing.final
-class RequestRunRequest(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    REF_FIELD_NUMBER: _builtins.int
-    IS_CHECK_FIELD_NUMBER: _builtins.int
-    ref: _builtins.str
-    is_check: _builtins.bool
-    def __init__(
-        self,
-        *,
-        ref: _builtins.str = ...,
-        is_check: _builtins.bool = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_check", b"is_check", "ref", b"ref"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___RequestRunRequest: _TypeAlias = RequestRunRequest  # noqa: Y015
-
-@_typing.final
-class AddImageRequest(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    SPEC_FIELD_NUMBER: _builtins.int
-    NODE_ID_FIELD_NUMBER: _builtins.int
-    node_id: _builtins.str
-    @_builtins.property
-    def spec(self) -> _model_pb2.ImageSpec: ...
-    def __init__(
-        self,
-        *,
-        spec: _model_pb2.ImageSpec | None = ...,
-        node_id: _builtins.str = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["node_id", b"node_id", "spec", b"spec"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___AddImageRequest: _TypeAlias = AddImageRequest  # noqa: Y015
-
-@_typing.final
-class TagImageRequest(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    @_typing.final
-    class LabelsEntry(_message.Message):
-        DESCRIPTOR: _descriptor.Descriptor
-
-        KEY_FIELD_NUMBER: _builtins.int
-        VALUE_FIELD_NUMBER: _builtins.int
-        key: _builtins.str
-        value: _builtins.str
-        def __init__(
-            self,
-            *,
-            key: _builtins.str = ...,
-            value: _builtins.str = ...,
-        ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
-        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-        def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-    IMAGE_ID_FIELD_NUMBER: _builtins.int
-    TAG_FIELD_NUMBER: _builtins.int
-    LABELS_FIELD_NUMBER: _builtins.int
-    image_id: _builtins.str
-    tag: _builtins.str
-    @_builtins.property
-    def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
-    def __init__(
-        self,
-        *,
-        image_id: _builtins.str = ...,
-        tag: _builtins.str = ...,
-        labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["image_id", b"image_id", "labels", b"labels", "tag", b"tag"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___TagImageRequest: _TypeAlias = TagImageRequest  # noqa: Y015
-
-@_typing.final
-class PruneImagesRequest(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    MIN_AGE_FIELD_NUMBER: _builtins.int
-    KEPT_BUILDS_FIELD_NUMBER: _builtins.int
-    min_age: _builtins.int
-    kept_builds: _builtins.int
-    def __init__(
-        self,
-        *,
-        min_age: _builtins.int = ...,
-        kept_builds: _builtins.int = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["kept_builds", b"kept_builds", "min_age", b"min_age"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___PruneImagesRequest: _TypeAlias = PruneImagesRequest  # noqa: Y015
-
-@_typing.final
-class ImageList(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    IMAGES_FIELD_NUMBER: _builtins.int
-    @_builtins.property
-    def images(self) -> _containers.RepeatedCompositeFieldContainer[_model_pb2.Image]: ...
-    def __init__(
-        self,
-        *,
-        images: _abc.Iterable[_model_pb2.Image] | None = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["images", b"images"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___ImageList: _TypeAlias = ImageList  # noqa: Y015
-
-@_typing.final
-class UpdateRouterRequest(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    VERSION_FIELD_NUMBER: _builtins.int
-    SPEC_FIELD_NUMBER: _builtins.int
-    RESTART_FIELD_NUMBER: _builtins.int
-    RENEW_IMAGE_FIELD_NUMBER: _builtins.int
-    BY_FIELD_NUMBER: _builtins.int
-    version: _builtins.int
-    restart: _builtins.bool
-    renew_image: _builtins.bool
-    by: _builtins.str
-    @_builtins.property
-    def spec(self) -> _model_pb2.RouterSpec: ...
-    def __init__(
-        self,
-        *,
-        version: _builtins.int = ...,
-        spec: _model_pb2.RouterSpec | None = ...,
-        restart: _builtins.bool = ...,
-        renew_image: _builtins.bool = ...,
-        by: _builtins.str = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "renew_image", b"renew_image", "restart", b"restart", "spec", b"spec", "version", b"version"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___UpdateRouterRequest: _TypeAlias = UpdateRouterRequest  # noqa: Y015
-
-@_typing.final
-class SubmitReleaseRequest(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    REQUEST_FIELD_NUMBER: _builtins.int
-    REQUEST_ID_FIELD_NUMBER: _builtins.int
-    DRY_RUN_FIELD_NUMBER: _builtins.int
-    request_id: _builtins.bytes
-    dry_run: _builtins.bool
-    @_builtins.property
-    def request(self) -> _model_pb2.ReleaseRequest: ...
-    def __init__(
-        self,
-        *,
-        request: _model_pb2.ReleaseRequest | None = ...,
-        request_id: _builtins.bytes = ...,
-        dry_run: _builtins.bool = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["request", b"request"]  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["dry_run", b"dry_run", "request", b"request", "request_id", b"request_id"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___SubmitReleaseRequest: _TypeAlias = SubmitReleaseRequest  # noqa: Y015
-
-@_typing.final
-class ChangeEnvironmentRequest(_message.Message):
+class CallFields(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     @_typing.final
@@ -992,185 +130,32 @@ class ChangeEnvironmentRequest(_message.Message):
         KEY_FIELD_NUMBER: _builtins.int
         VALUE_FIELD_NUMBER: _builtins.int
         key: _builtins.str
-        value: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___CallValue: ...
         def __init__(
             self,
             *,
             key: _builtins.str = ...,
-            value: _builtins.str = ...,
+            value: Global___CallValue | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
         _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-    STACK_FIELD_NUMBER: _builtins.int
     VALUES_FIELD_NUMBER: _builtins.int
-    UNSET_FIELD_NUMBER: _builtins.int
-    OVERWRITES_FIELD_NUMBER: _builtins.int
-    stack: _builtins.str
-    overwrites: _builtins.bool
     @_builtins.property
-    def values(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
-    @_builtins.property
-    def unset(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def values(self) -> _containers.MessageMap[_builtins.str, Global___CallValue]: ...
     def __init__(
         self,
         *,
-        stack: _builtins.str = ...,
-        values: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
-        unset: _abc.Iterable[_builtins.str] | None = ...,
-        overwrites: _builtins.bool = ...,
+        values: _abc.Mapping[_builtins.str, Global___CallValue] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["overwrites", b"overwrites", "stack", b"stack", "unset", b"unset", "values", b"values"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["values", b"values"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___ChangeEnvironmentRequest: _TypeAlias = ChangeEnvironmentRequest  # noqa: Y015
-
-@_typing.final
-class SetMaintenanceRequest(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    STACK_FIELD_NUMBER: _builtins.int
-    ENABLED_FIELD_NUMBER: _builtins.int
-    ALLOW_FIELD_NUMBER: _builtins.int
-    BY_FIELD_NUMBER: _builtins.int
-    stack: _builtins.str
-    enabled: _builtins.bool
-    by: _builtins.str
-    @_builtins.property
-    def allow(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
-    def __init__(
-        self,
-        *,
-        stack: _builtins.str = ...,
-        enabled: _builtins.bool = ...,
-        allow: _abc.Iterable[_builtins.str] | None = ...,
-        by: _builtins.str = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow", b"allow", "by", b"by", "enabled", b"enabled", "stack", b"stack"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___SetMaintenanceRequest: _TypeAlias = SetMaintenanceRequest  # noqa: Y015
-
-@_typing.final
-class SetStoppedRequest(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    STACK_FIELD_NUMBER: _builtins.int
-    NAMES_FIELD_NUMBER: _builtins.int
-    IS_STOPPED_FIELD_NUMBER: _builtins.int
-    BY_FIELD_NUMBER: _builtins.int
-    stack: _builtins.str
-    is_stopped: _builtins.bool
-    by: _builtins.str
-    @_builtins.property
-    def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
-    def __init__(
-        self,
-        *,
-        stack: _builtins.str = ...,
-        names: _abc.Iterable[_builtins.str] | None = ...,
-        is_stopped: _builtins.bool = ...,
-        by: _builtins.str = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "is_stopped", b"is_stopped", "names", b"names", "stack", b"stack"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___SetStoppedRequest: _TypeAlias = SetStoppedRequest  # noqa: Y015
-
-@_typing.final
-class CancelReleaseRequest(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    STACK_FIELD_NUMBER: _builtins.int
-    BY_FIELD_NUMBER: _builtins.int
-    stack: _builtins.str
-    by: _builtins.str
-    def __init__(
-        self,
-        *,
-        stack: _builtins.str = ...,
-        by: _builtins.str = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "stack", b"stack"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___CancelReleaseRequest: _TypeAlias = CancelReleaseRequest  # noqa: Y015
-
-@_typing.final
-class InviteNodeRequest(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    NODE_ID_FIELD_NUMBER: _builtins.int
-    STREAM_ID_FIELD_NUMBER: _builtins.int
-    TICKET_FIELD_NUMBER: _builtins.int
-    ADDR_FIELD_NUMBER: _builtins.int
-    node_id: _builtins.str
-    stream_id: _builtins.str
-    ticket: _builtins.bytes
-    addr: _builtins.str
-    def __init__(
-        self,
-        *,
-        node_id: _builtins.str = ...,
-        stream_id: _builtins.str = ...,
-        ticket: _builtins.bytes = ...,
-        addr: _builtins.str = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addr", b"addr", "node_id", b"node_id", "stream_id", b"stream_id", "ticket", b"ticket"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___InviteNodeRequest: _TypeAlias = InviteNodeRequest  # noqa: Y015
-
-@_typing.final
-class LogsRequest(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    SERVICE_REFS_FIELD_NUMBER: _builtins.int
-    TASK_REFS_FIELD_NUMBER: _builtins.int
-    OPTIONS_FIELD_NUMBER: _builtins.int
-    ACCEPTS_BATCHES_FIELD_NUMBER: _builtins.int
-    ACCEPTS_BLOCKS_FIELD_NUMBER: _builtins.int
-    accepts_batches: _builtins.bool
-    """whether the caller reads LogLine.following"""
-    accepts_blocks: _builtins.bool
-    """whether the caller reads LogLine.block"""
-    @_builtins.property
-    def service_refs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
-    @_builtins.property
-    def task_refs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
-    @_builtins.property
-    def options(self) -> _dispatcher_pb2.LogOptions: ...
-    def __init__(
-        self,
-        *,
-        service_refs: _abc.Iterable[_builtins.str] | None = ...,
-        task_refs: _abc.Iterable[_builtins.str] | None = ...,
-        options: _dispatcher_pb2.LogOptions | None = ...,
-        accepts_batches: _builtins.bool = ...,
-        accepts_blocks: _builtins.bool = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_batches", b"accepts_batches", "accepts_blocks", b"accepts_blocks", "options", b"options", "service_refs", b"service_refs", "task_refs", b"task_refs"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___LogsRequest: _TypeAlias = LogsRequest  # noqa: Y015
+Global___CallFields: _TypeAlias = CallFields  # noqa: Y015

@@ -3,14 +3,13 @@
 isort:skip_file
 The control calls that only the leader can answer: other managers forward them through this service.
 
-A request has a field for each argument of the method of the same name in manager/control/api.py.
+The calls are the methods of LeaderApi in manager/control/api.py, so a new call changes nothing here.
 """
 
 from collections import abc as _abc
 from grpc import aio as _aio
 from proto import control_pb2 as _control_pb2
 from proto import dispatcher_pb2 as _dispatcher_pb2
-from proto import model_pb2 as _model_pb2
 import abc as _abc_1
 import grpc as _grpc
 import sys
@@ -32,380 +31,44 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class ControlStub:
+    """A leader with another format than the request's responds with the status UNIMPLEMENTED."""
+
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> ControlAsyncStub: ...
-    UpdateCluster: _grpc.UnaryUnaryMultiCallable[_control_pb2.UpdateClusterRequest, _model_pb2.Cluster]
-    ListNodes: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListRequest, _control_pb2.ListNodesResponse]
-    GetNode: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _model_pb2.Node]
-    UpdateNode: _grpc.UnaryUnaryMultiCallable[_control_pb2.UpdateNodeRequest, _model_pb2.Node]
-    RemoveNode: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveNodeRequest, _control_pb2.Empty]
-    CreateService: _grpc.UnaryUnaryMultiCallable[_control_pb2.CreateServiceRequest, _model_pb2.Service]
-    UpdateService: _grpc.UnaryUnaryMultiCallable[_control_pb2.UpdateServiceRequest, _model_pb2.Service]
-    PromoteService: _grpc.UnaryUnaryMultiCallable[_control_pb2.PromoteServiceRequest, _model_pb2.Service]
-    RebalanceService: _grpc.UnaryUnaryMultiCallable[_control_pb2.RebalanceServiceRequest, _model_pb2.Service]
-    RemoveService: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveServiceRequest, _control_pb2.Empty]
-    DryRunService: _grpc.UnaryUnaryMultiCallable[_control_pb2.DryRunServiceRequest, _model_pb2.Explanation]
-    ExplainService: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _model_pb2.Explanation]
-    ExplainTask: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _model_pb2.Explanation]
-    GetRoutingStatus: _grpc.UnaryUnaryMultiCallable[_control_pb2.RoutingStatusRequest, _dispatcher_pb2.RoutingStatus]
-    GetAutoscaleStatus: _grpc.UnaryUnaryMultiCallable[_control_pb2.AutoscaleStatusRequest, _control_pb2.AutoscaleStatusList]
-    CreateDependency: _grpc.UnaryUnaryMultiCallable[_control_pb2.CreateDependencyRequest, _control_pb2.ObjectId]
-    UpdateDependency: _grpc.UnaryUnaryMultiCallable[_control_pb2.UpdateDependencyRequest, _control_pb2.Empty]
-    AddDependencyVersion: _grpc.UnaryUnaryMultiCallable[_control_pb2.AddDependencyVersionRequest, _control_pb2.ObjectId]
-    RemoveDependency: _grpc.UnaryUnaryMultiCallable[_control_pb2.DependencyRef, _control_pb2.Empty]
-    CreateNetwork: _grpc.UnaryUnaryMultiCallable[_control_pb2.CreateNetworkRequest, _model_pb2.Network]
-    RemoveNetwork: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.Empty]
-    CreateObject: _grpc.UnaryUnaryMultiCallable[_control_pb2.CreateObjectRequest, _control_pb2.ObjectId]
-    """For all kinds in manager/control/kinds.py. Leaders before 0.3.0 have only the RPCs above."""
-    UpdateObject: _grpc.UnaryUnaryMultiCallable[_control_pb2.UpdateObjectRequest, _control_pb2.Empty]
-    RemoveObject: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveObjectRequest, _control_pb2.Empty]
-    ChangeTokens: _grpc.UnaryUnaryMultiCallable[_control_pb2.ChangeTokensRequest, _control_pb2.Empty]
-    CommandVolume: _grpc.UnaryUnaryMultiCallable[_control_pb2.CommandVolumeRequest, _control_pb2.Empty]
-    RequestRun: _grpc.UnaryUnaryMultiCallable[_control_pb2.RequestRunRequest, _control_pb2.Empty]
-    AddImage: _grpc.UnaryUnaryMultiCallable[_control_pb2.AddImageRequest, _model_pb2.AddedImage]
-    TagImage: _grpc.UnaryUnaryMultiCallable[_control_pb2.TagImageRequest, _control_pb2.Empty]
-    RemoveImage: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.Empty]
-    PruneImages: _grpc.UnaryUnaryMultiCallable[_control_pb2.PruneImagesRequest, _control_pb2.ImageList]
-    UpdateRouter: _grpc.UnaryUnaryMultiCallable[_control_pb2.UpdateRouterRequest, _control_pb2.Empty]
-    CheckRouterImage: _grpc.UnaryUnaryMultiCallable[_control_pb2.Empty, _control_pb2.Empty]
-    SubmitRelease: _grpc.UnaryUnaryMultiCallable[_control_pb2.SubmitReleaseRequest, _model_pb2.ReleaseResult]
-    ChangeEnvironment: _grpc.UnaryUnaryMultiCallable[_control_pb2.ChangeEnvironmentRequest, _control_pb2.Empty]
-    SetMaintenance: _grpc.UnaryUnaryMultiCallable[_control_pb2.SetMaintenanceRequest, _control_pb2.Empty]
-    SetStopped: _grpc.UnaryUnaryMultiCallable[_control_pb2.SetStoppedRequest, _control_pb2.Empty]
-    CancelRelease: _grpc.UnaryUnaryMultiCallable[_control_pb2.CancelReleaseRequest, _model_pb2.Release]
-    InviteNode: _grpc.UnaryUnaryMultiCallable[_control_pb2.InviteNodeRequest, _control_pb2.Empty]
-    """Sends an invitation to a node over its session."""
-    Logs: _grpc.UnaryStreamMultiCallable[_control_pb2.LogsRequest, _dispatcher_pb2.LogLine]
+    Forward: _grpc.UnaryUnaryMultiCallable[_control_pb2.CallRequest, _control_pb2.CallValue]
+    """Makes a call, and returns its result."""
+    ForwardLogs: _grpc.UnaryStreamMultiCallable[_control_pb2.CallRequest, _dispatcher_pb2.LogBlock]
+    """Makes the call `logs`."""
 
 @_typing.type_check_only
 class ControlAsyncStub(ControlStub):
+    """A leader with another format than the request's responds with the status UNIMPLEMENTED."""
+
     def __init__(self, channel: _aio.Channel) -> None: ...
-    UpdateCluster: _aio.UnaryUnaryMultiCallable[_control_pb2.UpdateClusterRequest, _model_pb2.Cluster]  # type: ignore[assignment]
-    ListNodes: _aio.UnaryUnaryMultiCallable[_control_pb2.ListRequest, _control_pb2.ListNodesResponse]  # type: ignore[assignment]
-    GetNode: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _model_pb2.Node]  # type: ignore[assignment]
-    UpdateNode: _aio.UnaryUnaryMultiCallable[_control_pb2.UpdateNodeRequest, _model_pb2.Node]  # type: ignore[assignment]
-    RemoveNode: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveNodeRequest, _control_pb2.Empty]  # type: ignore[assignment]
-    CreateService: _aio.UnaryUnaryMultiCallable[_control_pb2.CreateServiceRequest, _model_pb2.Service]  # type: ignore[assignment]
-    UpdateService: _aio.UnaryUnaryMultiCallable[_control_pb2.UpdateServiceRequest, _model_pb2.Service]  # type: ignore[assignment]
-    PromoteService: _aio.UnaryUnaryMultiCallable[_control_pb2.PromoteServiceRequest, _model_pb2.Service]  # type: ignore[assignment]
-    RebalanceService: _aio.UnaryUnaryMultiCallable[_control_pb2.RebalanceServiceRequest, _model_pb2.Service]  # type: ignore[assignment]
-    RemoveService: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveServiceRequest, _control_pb2.Empty]  # type: ignore[assignment]
-    DryRunService: _aio.UnaryUnaryMultiCallable[_control_pb2.DryRunServiceRequest, _model_pb2.Explanation]  # type: ignore[assignment]
-    ExplainService: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _model_pb2.Explanation]  # type: ignore[assignment]
-    ExplainTask: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _model_pb2.Explanation]  # type: ignore[assignment]
-    GetRoutingStatus: _aio.UnaryUnaryMultiCallable[_control_pb2.RoutingStatusRequest, _dispatcher_pb2.RoutingStatus]  # type: ignore[assignment]
-    GetAutoscaleStatus: _aio.UnaryUnaryMultiCallable[_control_pb2.AutoscaleStatusRequest, _control_pb2.AutoscaleStatusList]  # type: ignore[assignment]
-    CreateDependency: _aio.UnaryUnaryMultiCallable[_control_pb2.CreateDependencyRequest, _control_pb2.ObjectId]  # type: ignore[assignment]
-    UpdateDependency: _aio.UnaryUnaryMultiCallable[_control_pb2.UpdateDependencyRequest, _control_pb2.Empty]  # type: ignore[assignment]
-    AddDependencyVersion: _aio.UnaryUnaryMultiCallable[_control_pb2.AddDependencyVersionRequest, _control_pb2.ObjectId]  # type: ignore[assignment]
-    RemoveDependency: _aio.UnaryUnaryMultiCallable[_control_pb2.DependencyRef, _control_pb2.Empty]  # type: ignore[assignment]
-    CreateNetwork: _aio.UnaryUnaryMultiCallable[_control_pb2.CreateNetworkRequest, _model_pb2.Network]  # type: ignore[assignment]
-    RemoveNetwork: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.Empty]  # type: ignore[assignment]
-    CreateObject: _aio.UnaryUnaryMultiCallable[_control_pb2.CreateObjectRequest, _control_pb2.ObjectId]  # type: ignore[assignment]
-    """For all kinds in manager/control/kinds.py. Leaders before 0.3.0 have only the RPCs above."""
-    UpdateObject: _aio.UnaryUnaryMultiCallable[_control_pb2.UpdateObjectRequest, _control_pb2.Empty]  # type: ignore[assignment]
-    RemoveObject: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveObjectRequest, _control_pb2.Empty]  # type: ignore[assignment]
-    ChangeTokens: _aio.UnaryUnaryMultiCallable[_control_pb2.ChangeTokensRequest, _control_pb2.Empty]  # type: ignore[assignment]
-    CommandVolume: _aio.UnaryUnaryMultiCallable[_control_pb2.CommandVolumeRequest, _control_pb2.Empty]  # type: ignore[assignment]
-    RequestRun: _aio.UnaryUnaryMultiCallable[_control_pb2.RequestRunRequest, _control_pb2.Empty]  # type: ignore[assignment]
-    AddImage: _aio.UnaryUnaryMultiCallable[_control_pb2.AddImageRequest, _model_pb2.AddedImage]  # type: ignore[assignment]
-    TagImage: _aio.UnaryUnaryMultiCallable[_control_pb2.TagImageRequest, _control_pb2.Empty]  # type: ignore[assignment]
-    RemoveImage: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.Empty]  # type: ignore[assignment]
-    PruneImages: _aio.UnaryUnaryMultiCallable[_control_pb2.PruneImagesRequest, _control_pb2.ImageList]  # type: ignore[assignment]
-    UpdateRouter: _aio.UnaryUnaryMultiCallable[_control_pb2.UpdateRouterRequest, _control_pb2.Empty]  # type: ignore[assignment]
-    CheckRouterImage: _aio.UnaryUnaryMultiCallable[_control_pb2.Empty, _control_pb2.Empty]  # type: ignore[assignment]
-    SubmitRelease: _aio.UnaryUnaryMultiCallable[_control_pb2.SubmitReleaseRequest, _model_pb2.ReleaseResult]  # type: ignore[assignment]
-    ChangeEnvironment: _aio.UnaryUnaryMultiCallable[_control_pb2.ChangeEnvironmentRequest, _control_pb2.Empty]  # type: ignore[assignment]
-    SetMaintenance: _aio.UnaryUnaryMultiCallable[_control_pb2.SetMaintenanceRequest, _control_pb2.Empty]  # type: ignore[assignment]
-    SetStopped: _aio.UnaryUnaryMultiCallable[_control_pb2.SetStoppedRequest, _control_pb2.Empty]  # type: ignore[assignment]
-    CancelRelease: _aio.UnaryUnaryMultiCallable[_control_pb2.CancelReleaseRequest, _model_pb2.Release]  # type: ignore[assignment]
-    InviteNode: _aio.UnaryUnaryMultiCallable[_control_pb2.InviteNodeRequest, _control_pb2.Empty]  # type: ignore[assignment]
-    """Sends an invitation to a node over its session."""
-    Logs: _aio.UnaryStreamMultiCallable[_control_pb2.LogsRequest, _dispatcher_pb2.LogLine]  # type: ignore[assignment]
+    Forward: _aio.UnaryUnaryMultiCallable[_control_pb2.CallRequest, _control_pb2.CallValue]  # type: ignore[assignment]
+    """Makes a call, and returns its result."""
+    ForwardLogs: _aio.UnaryStreamMultiCallable[_control_pb2.CallRequest, _dispatcher_pb2.LogBlock]  # type: ignore[assignment]
+    """Makes the call `logs`."""
 
 class ControlServicer(metaclass=_abc_1.ABCMeta):
-    @_abc_1.abstractmethod
-    def UpdateCluster(
-        self,
-        request: _control_pb2.UpdateClusterRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_model_pb2.Cluster, _abc.Awaitable[_model_pb2.Cluster]]: ...
+    """A leader with another format than the request's responds with the status UNIMPLEMENTED."""
 
     @_abc_1.abstractmethod
-    def ListNodes(
+    def Forward(
         self,
-        request: _control_pb2.ListRequest,
+        request: _control_pb2.CallRequest,
         context: _ServicerContext,
-    ) -> _typing.Union[_control_pb2.ListNodesResponse, _abc.Awaitable[_control_pb2.ListNodesResponse]]: ...
+    ) -> _typing.Union[_control_pb2.CallValue, _abc.Awaitable[_control_pb2.CallValue]]:
+        """Makes a call, and returns its result."""
 
     @_abc_1.abstractmethod
-    def GetNode(
+    def ForwardLogs(
         self,
-        request: _control_pb2.GetRequest,
+        request: _control_pb2.CallRequest,
         context: _ServicerContext,
-    ) -> _typing.Union[_model_pb2.Node, _abc.Awaitable[_model_pb2.Node]]: ...
-
-    @_abc_1.abstractmethod
-    def UpdateNode(
-        self,
-        request: _control_pb2.UpdateNodeRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_model_pb2.Node, _abc.Awaitable[_model_pb2.Node]]: ...
-
-    @_abc_1.abstractmethod
-    def RemoveNode(
-        self,
-        request: _control_pb2.RemoveNodeRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
-
-    @_abc_1.abstractmethod
-    def CreateService(
-        self,
-        request: _control_pb2.CreateServiceRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_model_pb2.Service, _abc.Awaitable[_model_pb2.Service]]: ...
-
-    @_abc_1.abstractmethod
-    def UpdateService(
-        self,
-        request: _control_pb2.UpdateServiceRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_model_pb2.Service, _abc.Awaitable[_model_pb2.Service]]: ...
-
-    @_abc_1.abstractmethod
-    def PromoteService(
-        self,
-        request: _control_pb2.PromoteServiceRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_model_pb2.Service, _abc.Awaitable[_model_pb2.Service]]: ...
-
-    @_abc_1.abstractmethod
-    def RebalanceService(
-        self,
-        request: _control_pb2.RebalanceServiceRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_model_pb2.Service, _abc.Awaitable[_model_pb2.Service]]: ...
-
-    @_abc_1.abstractmethod
-    def RemoveService(
-        self,
-        request: _control_pb2.RemoveServiceRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
-
-    @_abc_1.abstractmethod
-    def DryRunService(
-        self,
-        request: _control_pb2.DryRunServiceRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_model_pb2.Explanation, _abc.Awaitable[_model_pb2.Explanation]]: ...
-
-    @_abc_1.abstractmethod
-    def ExplainService(
-        self,
-        request: _control_pb2.GetRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_model_pb2.Explanation, _abc.Awaitable[_model_pb2.Explanation]]: ...
-
-    @_abc_1.abstractmethod
-    def ExplainTask(
-        self,
-        request: _control_pb2.GetRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_model_pb2.Explanation, _abc.Awaitable[_model_pb2.Explanation]]: ...
-
-    @_abc_1.abstractmethod
-    def GetRoutingStatus(
-        self,
-        request: _control_pb2.RoutingStatusRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_dispatcher_pb2.RoutingStatus, _abc.Awaitable[_dispatcher_pb2.RoutingStatus]]: ...
-
-    @_abc_1.abstractmethod
-    def GetAutoscaleStatus(
-        self,
-        request: _control_pb2.AutoscaleStatusRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_control_pb2.AutoscaleStatusList, _abc.Awaitable[_control_pb2.AutoscaleStatusList]]: ...
-
-    @_abc_1.abstractmethod
-    def CreateDependency(
-        self,
-        request: _control_pb2.CreateDependencyRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_control_pb2.ObjectId, _abc.Awaitable[_control_pb2.ObjectId]]: ...
-
-    @_abc_1.abstractmethod
-    def UpdateDependency(
-        self,
-        request: _control_pb2.UpdateDependencyRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
-
-    @_abc_1.abstractmethod
-    def AddDependencyVersion(
-        self,
-        request: _control_pb2.AddDependencyVersionRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_control_pb2.ObjectId, _abc.Awaitable[_control_pb2.ObjectId]]: ...
-
-    @_abc_1.abstractmethod
-    def RemoveDependency(
-        self,
-        request: _control_pb2.DependencyRef,
-        context: _ServicerContext,
-    ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
-
-    @_abc_1.abstractmethod
-    def CreateNetwork(
-        self,
-        request: _control_pb2.CreateNetworkRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_model_pb2.Network, _abc.Awaitable[_model_pb2.Network]]: ...
-
-    @_abc_1.abstractmethod
-    def RemoveNetwork(
-        self,
-        request: _control_pb2.GetRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
-
-    @_abc_1.abstractmethod
-    def CreateObject(
-        self,
-        request: _control_pb2.CreateObjectRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_control_pb2.ObjectId, _abc.Awaitable[_control_pb2.ObjectId]]:
-        """For all kinds in manager/control/kinds.py. Leaders before 0.3.0 have only the RPCs above."""
-
-    @_abc_1.abstractmethod
-    def UpdateObject(
-        self,
-        request: _control_pb2.UpdateObjectRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
-
-    @_abc_1.abstractmethod
-    def RemoveObject(
-        self,
-        request: _control_pb2.RemoveObjectRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
-
-    @_abc_1.abstractmethod
-    def ChangeTokens(
-        self,
-        request: _control_pb2.ChangeTokensRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
-
-    @_abc_1.abstractmethod
-    def CommandVolume(
-        self,
-        request: _control_pb2.CommandVolumeRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
-
-    @_abc_1.abstractmethod
-    def RequestRun(
-        self,
-        request: _control_pb2.RequestRunRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
-
-    @_abc_1.abstractmethod
-    def AddImage(
-        self,
-        request: _control_pb2.AddImageRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_model_pb2.AddedImage, _abc.Awaitable[_model_pb2.AddedImage]]: ...
-
-    @_abc_1.abstractmethod
-    def TagImage(
-        self,
-        request: _control_pb2.TagImageRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
-
-    @_abc_1.abstractmethod
-    def RemoveImage(
-        self,
-        request: _control_pb2.GetRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
-
-    @_abc_1.abstractmethod
-    def PruneImages(
-        self,
-        request: _control_pb2.PruneImagesRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_control_pb2.ImageList, _abc.Awaitable[_control_pb2.ImageList]]: ...
-
-    @_abc_1.abstractmethod
-    def UpdateRouter(
-        self,
-        request: _control_pb2.UpdateRouterRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
-
-    @_abc_1.abstractmethod
-    def CheckRouterImage(
-        self,
-        request: _control_pb2.Empty,
-        context: _ServicerContext,
-    ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
-
-    @_abc_1.abstractmethod
-    def SubmitRelease(
-        self,
-        request: _control_pb2.SubmitReleaseRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_model_pb2.ReleaseResult, _abc.Awaitable[_model_pb2.ReleaseResult]]: ...
-
-    @_abc_1.abstractmethod
-    def ChangeEnvironment(
-        self,
-        request: _control_pb2.ChangeEnvironmentRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
-
-    @_abc_1.abstractmethod
-    def SetMaintenance(
-        self,
-        request: _control_pb2.SetMaintenanceRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
-
-    @_abc_1.abstractmethod
-    def SetStopped(
-        self,
-        request: _control_pb2.SetStoppedRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
-
-    @_abc_1.abstractmethod
-    def CancelRelease(
-        self,
-        request: _control_pb2.CancelReleaseRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_model_pb2.Release, _abc.Awaitable[_model_pb2.Release]]: ...
-
-    @_abc_1.abstractmethod
-    def InviteNode(
-        self,
-        request: _control_pb2.InviteNodeRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]:
-        """Sends an invitation to a node over its session."""
-
-    @_abc_1.abstractmethod
-    def Logs(
-        self,
-        request: _control_pb2.LogsRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_abc.Iterator[_dispatcher_pb2.LogLine], _abc.AsyncIterator[_dispatcher_pb2.LogLine]]: ...
+    ) -> _typing.Union[_abc.Iterator[_dispatcher_pb2.LogBlock], _abc.AsyncIterator[_dispatcher_pb2.LogBlock]]:
+        """Makes the call `logs`."""
 
 def add_ControlServicer_to_server(servicer: ControlServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

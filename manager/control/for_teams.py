@@ -58,7 +58,7 @@ from manager.diagnosis.counts import TaskCounts
 from manager.finding import OF_HOSTS, SubjectKind
 from manager.images.catalog import find_image
 from manager.state.lookup import find_newest_task, find_service
-from manager.state.store import STORED, Event, Kind, Store, View, lookup
+from manager.state.store import STORED, Event, Store, View, lookup
 from manager.streams.watch import Changes, Selector
 from manager.teams import policy
 from manager.teams.rights import Rights
@@ -121,9 +121,6 @@ class TeamControl(AdminCalls):
         """Raise PermissionDenied unless the user may restore the volume with this name from the backup target."""
         self.require(name)
         policy.check_volume_command(self._store, VolumeCommand(VolumeAction.RESTORE, name, target=target))
-
-    async def check_kind(self, kind: Kind) -> None:
-        await self._control.check_kind(kind)
 
     async def check_router_image(self) -> None:
         await self._control.check_router_image()

@@ -3,18 +3,23 @@
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing, suppress
+from functools import partialmethod
+from typing import Any, TypeVar
 
 import grpc
 
-from core.errors import MAY_BE_MADE, NotLeader, PyswarmError, UnknownOutcome
+from core.errors import MAY_BE_MADE, NotLeader, PyswarmError, UnknownOutcome, Upgrading
 from core.model import LogBlock, LogOptions, Node
+from identity.channels import CALL_OPTIONS
 from identity.credentials import Credentials
-from manager.control.api import ControlApi, Filters, K, LeaderApi
-from manager.control.calls import GET_OWN_NODE, LIST_OWN_NODES, AllCalls
-from manager.control.forwarding import Call, LeaderCall, P, Retry, T
+from manager.control.api import ControlApi, Filters, LeaderApi
+from manager.control.calls import calls_of
 from manager.control.remote import RemoteControl
+from manager.control.retries import Retry, retry_of
 from manager.streams.watch import Changes, Selector
 from raft import Consensus, Leadership
+
+T = TypeVar("T")
 
 _QUORUM_CHECK = 0.1
 """Seconds between checks whether a quorum of managers can be reached."""
@@ -24,8 +29,10 @@ _GRACE = 5.0
 """Seconds in which the running calls of a replaced channel may finish."""
 
 
-class RoutedControl(AllCalls):
+class RoutedControl(ControlApi):
     """The control API on each manager. `local` answers the calls that are not forwarded.
+
+    `_add_calls` adds each method of `ControlApi` that is not written out here.
 
     A failed call is retried for up to `leader_wait` seconds. While no quorum of managers can be reached, the limit is
     `quorum_wait` seconds. `Credentials.timeout_factor` multiplies both.
@@ -62,34 +69,14 @@ class RoutedControl(AllCalls):
         self._drop_channel(grace=0)
         await asyncio.gather(*self._closing)
 
-    async def forward(self, call: Call[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-        """Make a `LeaderCall` on the leader, and any other call on this manager."""
-
-        async def attempt() -> T:
-            control = self._leader() if isinstance(call, LeaderCall) else self._local
-            return await call.run(control, *args, **kwargs)
-
-        return await self._retry(attempt, call.retry)
-
     async def list_nodes(self, filters: Filters) -> list[Node]:
         """Read the nodes from this manager's store, and only the managers' status from the leader."""
-        found = await self.forward(LIST_OWN_NODES, filters)
-        managers = [node.id for node in found if node.manager is not None]
-        if not managers or self._consensus.leadership.is_leader:
-            return found
-        known = {node.id: node for node in await super().list_nodes({"id": managers})}
-        return [known.get(node.id, node) for node in found]
+        found = await self._retry(lambda: self._local.list_nodes(filters), Retry.READ)
+        return await self._with_leaders_status(found)
 
     async def get_node(self, ref: str) -> Node:
-        found = await self.forward(GET_OWN_NODE, ref)
-        is_complete = found.manager is None or self._consensus.leadership.is_leader
-        return found if is_complete else await super().get_node(found.id)
-
-    async def list_objects(self, kind: type[K], filters: Filters) -> list[K]:
-        return await self._retry(lambda: self._local.list_objects(kind, filters), Retry.READ)
-
-    async def get_object(self, kind: type[K], ref: str) -> K:
-        return await self._retry(lambda: self._local.get_object(kind, ref), Retry.READ)
+        found = await self._retry(lambda: self._local.get_node(ref), Retry.READ)
+        return (await self._with_leaders_status([found]))[0]
 
     def watch(self, selectors: Sequence[Selector], after: int | None = None) -> AsyncGenerator[Changes, None]:
         return self._local.watch(selectors, after)
@@ -99,16 +86,45 @@ class RoutedControl(AllCalls):
     ) -> AsyncGenerator[LogBlock, None]:
         """A broken stream is not retried, because lines would be repeated."""
 
-        async def find_leader() -> LeaderApi:
-            return self._leader()
+        async def find_leader() -> LeaderApi | RemoteControl:
+            return self._local if self._consensus.leadership.is_leader else self._leader()
 
         leader = await self._retry(find_leader, Retry.READ)
         async with aclosing(leader.logs(service_refs, task_refs, options)) as batches:
             async for batch in batches:
                 yield batch
 
+    async def _with_leaders_status(self, nodes: list[Node]) -> list[Node]:
+        """Return `nodes` with the managers as the leader sees them.
+
+        While the leader runs another version, this manager's own view serves, because an upgrade needs the nodes.
+        """
+        managers = [node.id for node in nodes if node.manager is not None]
+        if not managers or self._consensus.leadership.is_leader:
+            return nodes
+        try:
+            known = {node.id: node for node in await self._call_leader(LeaderApi.list_nodes, {"id": managers})}
+        except Upgrading:
+            return nodes
+        return [known.get(node.id, node) for node in nodes]
+
+    async def _call_leader(self, method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        def attempt() -> Awaitable[object]:
+            if self._consensus.leadership.is_leader:
+                return self._run(method, *args, **kwargs)
+            return self._leader().call(method, *args, **kwargs)
+
+        return await self._retry(attempt, retry_of(method))
+
+    async def _call_here(self, method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        return await self._retry(lambda: self._run(method, *args, **kwargs), retry_of(method))
+
+    def _run(self, method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Awaitable[object]:
+        running: Awaitable[object] = getattr(self._local, method.__name__)(*args, **kwargs)
+        return running
+
     async def _retry(self, attempt: Callable[[], Awaitable[T]], retry: Retry) -> T:
-        """Repeat `attempt` after the errors in `retry`, until no time is left."""
+        """Repeat `attempt` after the errors in `retry`, until no time is left. An upgrade would take longer."""
         first_failure, may_be_done = 0.0, False
         while True:
             leadership = self._consensus.leadership
@@ -118,7 +134,7 @@ class RoutedControl(AllCalls):
                 may_be_done = may_be_done or isinstance(error, UnknownOutcome)
                 first_failure = first_failure or asyncio.get_running_loop().time()
                 leads_without_quorum = leadership.is_leader and not self._consensus.has_quorum
-                if leads_without_quorum or self._time_left(first_failure) <= 0:
+                if leads_without_quorum or isinstance(error, Upgrading) or self._time_left(first_failure) <= 0:
                     raise self._final_error(error, may_be_done) from None
                 if isinstance(error, NotLeader) and error.leader and error.leader == leadership.leader_addr:
                     # A new leader answers only after it has applied its log.
@@ -152,21 +168,15 @@ class RoutedControl(AllCalls):
             wait = self._quorum_wait + self._leader_wait
         return first_failure + wait - asyncio.get_running_loop().time()
 
-    def _leader(self) -> LeaderApi:
-        """Raises NotLeader or NoQuorum if no leader is known."""
+    def _leader(self) -> RemoteControl:
+        """Return the client for the leader, which is another manager. Raises NotLeader or NoQuorum if none is known."""
         leadership = self._consensus.leadership
-        if leadership.is_leader:
-            return self._local
         if not leadership.leader_id or leadership.leader_id == self._credentials.identity.node_id:
             raise self._consensus.no_leader()
         if self._remote is None:
-            self._channel = self._credentials.channel(leadership.leader_addr, server=leadership.leader_id)
-            self._remote = RemoteControl(self._channel, leadership.leader_addr, self._leader_level)
+            self._channel = self._credentials.channel(leadership.leader_addr, leadership.leader_id, CALL_OPTIONS)
+            self._remote = RemoteControl(self._channel, leadership.leader_addr)
         return self._remote
-
-    def _leader_level(self) -> int:
-        """Return the leader's feature level (core.levels); 0 if it is unknown."""
-        return next((member.level for member in self._consensus.members() if member.leader), 0)
 
     def _follow(self, leadership: Leadership) -> None:
         """Close the channel to the former leader.
@@ -184,3 +194,14 @@ class RoutedControl(AllCalls):
             self._closing.add(closing)
             closing.add_done_callback(self._closing.discard)
         self._channel, self._remote = None, None
+
+
+def _add_calls(api: type, make_call: Callable[..., Any]) -> None:
+    """Add the methods of `api` that RoutedControl lacks. Each passes its declaration and arguments to `make_call`."""
+    for name, method in calls_of(api).items():
+        if name not in vars(RoutedControl):
+            setattr(RoutedControl, name, partialmethod(make_call, method))
+
+
+_add_calls(LeaderApi, RoutedControl._call_leader)
+_add_calls(ControlApi, RoutedControl._call_here)

@@ -3,34 +3,40 @@
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator, Sequence
 from contextlib import aclosing, contextmanager
-from typing import Any
+from typing import Any, Concatenate, ParamSpec, TypeVar
 
 import grpc
-from google.protobuf.message import Message
 
-from core.codec import decode, encode
 from core.errors import (
     MAY_BE_MADE,
-    FailedPrecondition,
+    InvalidArgument,
     NoQuorum,
     NotLeader,
     PyswarmError,
+    ResourceExhausted,
     Unavailable,
     UnknownOutcome,
     Untrusted,
+    Upgrading,
 )
 from core.levels import LEVEL
 from core.model import LogBlock, LogOptions
-from core.transport.log_messages import line_messages, read_block, read_lines, write_block
+from core.settings.label_families import quoted
+from core.transport.log_messages import read_block, write_block
 from core.transport.rpc import error_of, was_answered
 from identity.access import Context
+from identity.channels import MAX_CALL_SIZE
 from manager.control.api import LeaderApi
-from manager.control.calls import LEADER_CALLS, LeaderCalls
-from manager.control.forwarding import Call, LeaderCall, NotConnected, P, Retry, T
+from manager.control.calls import LEADER_CALLS, LOG_ARGUMENTS, Arguments
+from manager.control.retries import NotConnected, Retry, retry_of
 from proto import control_pb2 as pb
 from proto import dispatcher_pb2
 from proto.control_pb2_grpc import ControlStub
 
+P = ParamSpec("P")
+T = TypeVar("T")
+
+_MIB = 1 << 20
 _TRY_AGAIN = "; try again in a moment"
 _INTERRUPTED = (
     grpc.StatusCode.UNAVAILABLE,
@@ -41,49 +47,54 @@ _INTERRUPTED = (
 
 TIMEOUT = 10.0
 """Seconds until a call times out. Raft writes time out earlier, so that the leader can report their errors."""
+_TIMEOUT_PER_MIB = 5.0
+"""Further seconds for each MiB of the arguments, because a large release takes long to check and to store."""
+_MAX_ARGUMENTS = MAX_CALL_SIZE - 1024
+"""Leaves room for the other fields of the request."""
 
 
-class RemoteControl(LeaderCalls):
-    """Calls the leader. Errors contain its address, `manager`. `level` returns its feature level (core.levels)."""
+class RemoteControl:
+    """Calls the leader. Errors contain its address, `manager`. Large calls need a channel with CALL_OPTIONS."""
 
-    def __init__(self, channel: grpc.aio.Channel, manager: str, level: Callable[[], int] = lambda: LEVEL) -> None:
+    def __init__(self, channel: grpc.aio.Channel, manager: str) -> None:
         self._stub = ControlStub(channel)
         self._manager = manager
-        self._level = level
 
-    async def forward(self, call: Call[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-        """Raises FailedPrecondition if the leader's version does not support part of the request.
+    async def call(
+        self, method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]], /, *args: P.args, **kwargs: P.kwargs
+    ) -> T:
+        """Make the call `method` of LeaderApi on the leader, and return its result.
 
-        Raises UnknownOutcome if the connection broke after a write was sent.
+        Raises Upgrading if the leader runs another version, and UnknownOutcome if the connection broke after a write
+        was sent.
         """
-        assert isinstance(call, LeaderCall)
-        request: Message = call.request(*args, **kwargs)
+        call = LEADER_CALLS[method.__name__]
+        is_read = retry_of(method) is Retry.READ
+        arguments = call.arguments.dump(*args, **kwargs)
+        if len(arguments) > _MAX_ARGUMENTS:
+            raise ResourceExhausted(f"the request is too large: it can have at most {MAX_CALL_SIZE // _MIB} MiB")
+        request = pb.CallRequest(format=LEVEL, name=method.__name__, arguments=arguments)
+        timeout = TIMEOUT + _TIMEOUT_PER_MIB * len(arguments) / _MIB
         try:
             with _detect_closed_channel():
-                response: Message = await getattr(self._stub, call.rpc)(request, timeout=TIMEOUT)
+                response = await self._stub.Forward(request, timeout=timeout)
         except (grpc.aio.AioRpcError, _ChannelClosed) as failure:
-            error = self._error(failure, _TRY_AGAIN if call.retry is Retry.READ else "")
-            if call.retry is Retry.READ or _was_not_executed(failure, error):
+            error = self._error(failure, _TRY_AGAIN if is_read else "")
+            if is_read or _was_not_executed(failure, error):
                 raise error from None
             raise UnknownOutcome(f"{error.message}. {MAY_BE_MADE}") from None
-        result: T = call.result(response)
+        result: T = call.result.read(response)
         return result
 
     async def logs(
         self, service_refs: Sequence[str], task_refs: Sequence[str], options: LogOptions
     ) -> AsyncGenerator[LogBlock, None]:
-        request = pb.LogsRequest(
-            service_refs=service_refs,
-            task_refs=task_refs,
-            options=encode(options),
-            accepts_batches=True,
-            accepts_blocks=True,
-        )
-        messages = self._stub.Logs(request)
+        arguments = LOG_ARGUMENTS.dump(service_refs, task_refs, options)
+        messages = self._stub.ForwardLogs(pb.CallRequest(format=LEVEL, name=LOG_ARGUMENTS.name, arguments=arguments))
         try:
             with _detect_closed_channel():
                 async for message in messages:
-                    yield _decode_lines(message)
+                    yield read_block(message)
         except (grpc.aio.AioRpcError, _ChannelClosed) as failure:
             raise self._error(failure) from None
         finally:
@@ -96,9 +107,7 @@ class RemoteControl(LeaderCalls):
         if isinstance(failure, _ChannelClosed):
             return lost
         if failure.code() is grpc.StatusCode.UNIMPLEMENTED:
-            return FailedPrecondition(
-                f"the version of pyswarm on the leader, {self._manager}, does not have this feature: update it"
-            )
+            return Upgrading(self._manager)
         error = error_of(failure)
         if was_answered(failure) or failure.code() not in _INTERRUPTED:
             return error
@@ -126,60 +135,61 @@ def _detect_closed_channel() -> Iterator[None]:
 
 
 def _was_not_executed(failure: Exception, error: PyswarmError) -> bool:
-    return isinstance(error, NotConnected) or (isinstance(failure, grpc.aio.AioRpcError) and was_answered(failure))
+    if isinstance(error, NotConnected | Upgrading):
+        return True
+    return isinstance(failure, grpc.aio.AioRpcError) and was_answered(failure)
 
 
 def add_control_to_server(control: LeaderApi, server: grpc.aio.Server) -> None:
     """Add a gRPC service that calls `control`. `identity.access` converts errors to gRPC statuses."""
 
-    async def logs(request: pb.LogsRequest, context: Context) -> AsyncGenerator[dispatcher_pb2.LogLine, None]:
-        options = decode(LogOptions, request.options)
-        async with aclosing(control.logs(request.service_refs, request.task_refs, options)) as batches:
-            async for batch in batches:
-                for message in _encode_lines(batch, request):
-                    yield message
+    async def forward(request: pb.CallRequest, context: Context) -> pb.CallValue:
+        await _require_own_format(request, context)
+        call = LEADER_CALLS.get(request.name)
+        if call is None:
+            raise InvalidArgument(f"the leader has no control call {quoted(request.name)}")
+        arguments = await _load(call.arguments, request.arguments)
+        try:
+            result = await getattr(control, request.name)(**arguments)
+        except NoQuorum:
+            # The other managers may have a quorum without this one, so the caller must judge by its own view.
+            raise NotLeader from None
+        response = pb.CallValue()
+        call.result.write(result, response)
+        return response
 
+    async def forward_logs(request: pb.CallRequest, context: Context) -> AsyncGenerator[dispatcher_pb2.LogBlock, None]:
+        await _require_own_format(request, context)
+        if request.name != LOG_ARGUMENTS.name:
+            raise InvalidArgument(f"the leader has no stream {quoted(request.name)}")
+        arguments = await _load(LOG_ARGUMENTS, request.arguments)
+        async with aclosing(control.logs(**arguments)) as blocks:
+            async for block in blocks:
+                message = dispatcher_pb2.LogBlock()
+                write_block(block, message)
+                yield message
+
+    parse = pb.CallRequest.FromString
     handlers: dict[str, Any] = {
-        call.rpc: grpc.unary_unary_rpc_method_handler(
-            _handler(control, call.rpc), call.request_type.FromString, call.response_type.SerializeToString
-        )
-        for call in LEADER_CALLS
+        "Forward": grpc.unary_unary_rpc_method_handler(forward, parse, pb.CallValue.SerializeToString),
+        "ForwardLogs": grpc.unary_stream_rpc_method_handler(
+            forward_logs, parse, dispatcher_pb2.LogBlock.SerializeToString
+        ),
     }
-    handlers["Logs"] = grpc.unary_stream_rpc_method_handler(
-        logs, pb.LogsRequest.FromString, dispatcher_pb2.LogLine.SerializeToString
-    )
     # The generated function would also register each method. For each call of any service, gRPC then waits anew for
     # one task per registered method.
     service = pb.DESCRIPTOR.services_by_name["Control"].full_name
     server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler(service, handlers),))
 
 
-def _encode_lines(block: LogBlock, request: pb.LogsRequest) -> list[dispatcher_pb2.LogLine]:
-    """Return the messages for a block, in the newest form that the caller reads."""
-    if request.accepts_blocks:
-        message = dispatcher_pb2.LogLine()
-        write_block(block, message.block)
-        return [message]
-    first, *others = line_messages(block)
-    if not request.accepts_batches:
-        return [first, *others]
-    first.following.extend(others)
-    return [first]
+async def _require_own_format(request: pb.CallRequest, context: Context) -> None:
+    """End the call of another version with the status that a leader without this RPC gives."""
+    if request.format != LEVEL:
+        await context.abort(grpc.StatusCode.UNIMPLEMENTED, f"the leader has the format {LEVEL}, not {request.format}")
 
 
-def _decode_lines(message: dispatcher_pb2.LogLine) -> LogBlock:
-    return read_block(message.block) if message.HasField("block") else read_lines([message, *message.following])
-
-
-def _handler(control: LeaderApi, rpc: str) -> Callable[[Message, Context], Coroutine[Any, Any, Message]]:
-    calls = [call for call in LEADER_CALLS if call.rpc == rpc]
-
-    async def respond(request: Message, context: Context) -> Message:
-        call = next(call for call in calls if call.matches(request))
-        try:
-            return call.respond(await call.run(control, **call.arguments(request)))
-        except NoQuorum:
-            # The other managers may have a quorum without this one, so the caller must judge by its own view.
-            raise NotLeader from None
-
-    return respond
+async def _load(arguments: Arguments, data: bytes) -> dict[str, Any]:
+    """Return the arguments in `data`. Large ones are decoded in a thread, so that the leader's heartbeats go on."""
+    if len(data) < _MIB:
+        return arguments.load(data)
+    return await asyncio.to_thread(arguments.load, data)

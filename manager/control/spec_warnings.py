@@ -4,7 +4,6 @@ import re
 from collections.abc import Iterator
 
 from core.host_addresses import is_loopback, is_wildcard
-from core.levels import LEVEL_0_3
 from core.model import Protocol, PublishMode, Service, ServiceSpec
 from core.settings.service import settings_of
 from manager.rules.tasks import counts_as_running, replaces_tasks
@@ -19,12 +18,6 @@ def address_warnings(view: View, spec: ServiceSpec) -> Iterator[str]:
     if not ports:
         return
     nodes = list(view.nodes())
-    descriptions = (node.description for node in nodes if node.description is not None)
-    if outdated := sorted(item.hostname for item in descriptions if item.level < LEVEL_0_3):
-        yield (
-            f"{spec.name} has ports with a host address. Nodes with an older version of pyswarm do not serve these "
-            f"ports, and get no tasks of the service: update pyswarm on {', '.join(outdated)}"
-        )
     specific = [port for port in ports if not is_wildcard(port.host_ip) and not is_loopback(port.host_ip)]
     for address in sorted({port.host_ip for port in specific} - {node.status.addr for node in nodes}):
         yield f"no node advertises {address}: the port of {spec.name} answers only while a node has this address"

@@ -118,7 +118,8 @@ class Manager:
         self._logs = LogBroker(self.store, self._dispatcher.sessions, clock, new_id)
         self._router_images = RouterImageMaker(self.store, replicator, clock, downloader) if downloader else None
         self._local_control = self._new_control(clock)
-        self.control = RoutedControl(self._local_control, self._raft, credentials)
+        # mypy does not see the methods that RoutedControl derives from ControlApi.
+        self.control = RoutedControl(self._local_control, self._raft, credentials)  # type: ignore[abstract]
         self.streams = Streams(
             self.store, self.control.invite_node, config.addr, OPEN_SECONDS * credentials.timeout_factor
         )

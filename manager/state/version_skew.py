@@ -3,10 +3,10 @@
 from collections.abc import Collection, Iterable
 
 from core.errors import FailedPrecondition
-from core.levels import FIRST, LEVEL, LEVEL_0_3, LEVEL_NETWORKS, LEVEL_UDP
+from core.levels import FIRST, LEVEL_0_3, LEVEL_NETWORKS, LEVEL_UDP
 from core.model import Binding, PortError, Protocol
-from manager.state.store import STORED, Kind, View
-from manager.state.store.level import TooNew, level_of
+from manager.state.store import View
+from manager.state.store.level import TooNew
 from raft import Member
 
 _SERVED_SINCE = {Protocol.UDP: LEVEL_UDP, Protocol.SCTP: LEVEL_NETWORKS}
@@ -33,12 +33,6 @@ def too_new_error(error: TooNew, members: Iterable[Member], view: View) -> Faile
         f"{error.what} cannot be stored while a manager runs a version of pyswarm that does not support it. "
         f"Update pyswarm on {', '.join(outdated)}, or leave this value out"
     )
-
-
-def check_kind(kind: Kind, members: Iterable[Member], view: View) -> None:
-    """Raise FailedPrecondition if the cluster's feature level is too low for this kind of object."""
-    if level_of(view) < LEVEL:
-        raise too_new_error(TooNew(STORED[kind].noun, LEVEL), members, view)
 
 
 def _outdated(level: int, members: Iterable[Member], view: View) -> list[str]:

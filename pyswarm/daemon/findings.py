@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from core.errors import FailedPrecondition
+from core.errors import Upgrading
 from core.model import Service, Team
 from core.model.autoscale import AutoscaleStatus
 from core.model.traffic import NO_REPORTS, RoutingStatus
@@ -59,17 +59,17 @@ async def findings_of_team(cluster: ControlApi, store: Store, name: str) -> list
 
 
 async def routing_of(control: ControlApi, services: Iterable[Service]) -> RoutingStatus:
-    """Return the status of the services' routes. It is empty if the leader's version has no routes."""
+    """Return the status of the services' routes. It is empty while the leader runs another version."""
     if ids := [service.id for service in services if settings_of(service.spec).routes]:
-        with suppress(FailedPrecondition):
+        with suppress(Upgrading):
             return await control.routing_status(ids)
     return NO_REPORTS
 
 
 async def autoscaling_of(control: ControlApi, services: Iterable[Service]) -> list[AutoscaleStatus]:
-    """Return the decisions about the services. There are none if the leader's version has no autoscaler."""
+    """Return the decisions about the services. There are none while the leader runs another version."""
     if ids := [service.id for service in services if LABEL in service.spec.labels]:
-        with suppress(FailedPrecondition):
+        with suppress(Upgrading):
             return await control.autoscale_status(ids)
     return []
 

@@ -15,7 +15,6 @@ from manager.control.local.base import ControlBase
 from manager.images import catalog
 from manager.state.store import Transaction
 from manager.state.store.kinds import without_key
-from manager.state.version_skew import check_kind
 from manager.teams import policy
 from manager.teams.old_images import make_room
 from manager.teams.quota import within_quota
@@ -25,7 +24,6 @@ from manager.validation.checks import check_size
 class ImageCalls(ControlBase):
     async def add_image(self, spec: ImageSpec, node_id: str) -> AddedImage:
         check_size(spec)
-        check_kind(Image, self._members(), self._store)
         made_id = new_id()
         key = os.urandom(KEY_BYTES)
         now = self._clock.now()

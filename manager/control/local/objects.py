@@ -11,7 +11,6 @@ from manager.control.api import Filters, K, State
 from manager.control.kinds import CONTROLLED, select, writes_of
 from manager.control.local.base import ControlBase, id_for, in_steps
 from manager.state.store import STORED, Kind, lookup
-from manager.state.version_skew import check_kind
 
 _TESTS_PER_STEP = 5_000
 
@@ -20,10 +19,6 @@ class ObjectCalls(ControlBase):
     async def read_state(self) -> State:
         await self._read_barrier()
         return State(self._store, self._clock.now())
-
-    async def check_kind(self, kind: Kind) -> None:
-        await self._read_barrier()
-        check_kind(kind, self._members(), self._store)
 
     async def list_objects(self, kind: type[K], filters: Filters) -> list[K]:
         await self._read_barrier()
@@ -43,7 +38,6 @@ class ObjectCalls(ControlBase):
         return found if public is None else public(found)
 
     async def create_object(self, item: StoreObject, request_id: bytes) -> str:
-        check_kind(type(item), self._members(), self._store)
         return await self._create(type(item), getattr(item, "spec", None), request_id)
 
     async def update_object(self, item: StoreObject) -> None:
@@ -54,7 +48,6 @@ class ObjectCalls(ControlBase):
         await self._replicator.update(lambda tx: update(tx, item))
 
     async def remove_object(self, kind: Kind, ref: str) -> None:
-        check_kind(kind, self._members(), self._store)
         await self._remove(kind, ref)
 
     async def list_tasks(self, filters: Filters) -> list[Task]:

@@ -5,7 +5,6 @@ from collections.abc import Sequence
 from core.errors import InvalidArgument
 from core.ids import new_id
 from core.model import (
-    Router,
     RouterSpec,
     SecretSpec,
     ServiceSpec,
@@ -20,8 +19,6 @@ from manager.routing.maintenance import end_maintenance, start_maintenance
 from manager.routing.route_checks import check_stack_routes
 from manager.routing.settings import router_of, router_service
 from manager.state.store import Transaction
-from manager.state.store.level import TooNew
-from manager.state.version_skew import check_kind, too_new_error
 from manager.teams import policy
 from manager.validation.checks import check_size
 
@@ -36,12 +33,9 @@ class RoutingCalls(ControlBase):
         if specs:
             stack = specs[0].labels.get(STACK, stack_of(specs[0].name))
             policy.check_stack(self._store, stack, (), [*removed, *(item.name for item in secrets)])
-        try:
-            await self._run_on_copy(
-                lambda scratch: check_stack_routes(scratch.tx, specs, removed, secrets, new_id, scratch.now)
-            )
-        except TooNew as error:
-            raise too_new_error(error, self._members(), self._store) from None
+        await self._run_on_copy(
+            lambda scratch: check_stack_routes(scratch.tx, specs, removed, secrets, new_id, scratch.now)
+        )
 
     async def routing_status(self, service_ids: list[str]) -> RoutingStatus:
         await self._read_barrier()
@@ -51,7 +45,6 @@ class RoutingCalls(ControlBase):
         self, version: int, spec: RouterSpec, restart: bool = False, renew_image: bool = False, by: str = ""
     ) -> None:
         check_size(spec)
-        check_kind(Router, self._members(), self._store)
         if renew_image and spec.image:
             raise InvalidArgument(f"the router uses the image {spec.image}, not the default one: add --default-image")
         returns_to_default = not spec.image and bool(router_of(self._store).spec.image)

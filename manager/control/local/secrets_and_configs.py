@@ -4,7 +4,6 @@ from collections.abc import Mapping
 
 from core.ids import new_id
 from core.model import (
-    Environment,
     Secret,
     SecretOrConfigKind,
     SecretOrConfigSpec,
@@ -34,7 +33,6 @@ class SecretAndConfigCalls(ObjectCalls):
     async def change_environment(
         self, stack: str, values: Mapping[str, str], unset: list[str], overwrites: bool
     ) -> None:
-        await self.check_kind(Environment)
         await self._replicator.update(lambda tx: environments.change(tx, new_id(), stack, values, unset, overwrites))
 
     async def has_data(self, kind: SecretOrConfigKind, ref: str, data: bytes) -> bool:

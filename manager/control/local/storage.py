@@ -3,15 +3,12 @@
 from dataclasses import replace
 
 from core.ids import new_id
-from core.levels import LEVEL_0_4
 from core.model import (
     Volume,
     VolumeCommand,
 )
 from manager.control.local.base import ControlBase
 from manager.state.store import Transaction, View
-from manager.state.store.level import TooNew, level_of
-from manager.state.version_skew import check_kind, too_new_error
 from manager.storage import targets
 from manager.storage.volumes import commands
 from manager.teams import policy
@@ -21,7 +18,6 @@ from manager.validation.checks import check_size
 class StorageCalls(ControlBase):
     async def command_volume(self, command: VolumeCommand) -> None:
         check_size(command)
-        check_kind(Volume, self._members(), self._store)
         made_id = new_id()
         now = self._clock.now()
 
@@ -33,8 +29,6 @@ class StorageCalls(ControlBase):
 
     async def request_run(self, ref: str, is_check: bool) -> None:
         now = self._clock.now()
-        if level_of(self._store) < LEVEL_0_4:
-            raise too_new_error(TooNew("a run on a backup target", LEVEL_0_4), self._members(), self._store)
         await self._replicator.update(lambda tx: targets.request_run(tx, ref, is_check, now))
 
 

@@ -40,7 +40,6 @@ async def push(node: NodeApi, name: str, tag: str, digest: str, labels: Mapping[
     cluster = node.control()
     check_name(name, tag)
     check_labels(labels)
-    await cluster.check_kind(Image)
     view, _ = await cluster.read_state()
     known = view.named(Image, cluster_reference(name, digest))
     is_stored = known is not None and bool(holders.copies_of(view, known))

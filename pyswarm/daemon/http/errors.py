@@ -45,7 +45,7 @@ class ApiError(Exception):
         if self.origin is None:
             return {}
         found = {errors.KIND_HEADER: self.origin.kind, errors.SERVICE_HEADER: quote(self.origin.service)}
-        if isinstance(self.origin, errors.NotLeader | errors.NoQuorum):
+        if isinstance(self.origin, errors.NotLeader | errors.NoQuorum | errors.Upgrading):
             found[errors.RETRY_HEADER] = "1"
         return {key: value for key, value in found.items() if value}
 

@@ -118,10 +118,11 @@ async def withdraw(managers: Sequence[str], credentials: Credentials) -> None:
 
 async def _remove_node(manager: str, credentials: Credentials) -> None:
     await import_late("manager.control.remote")
+    from manager.control.api import LeaderApi
     from manager.control.remote import RemoteControl
 
     async with credentials.channel(manager, MANAGER_NAME) as channel:
-        await RemoteControl(channel, manager).remove_node(credentials.identity.node_id, force=True)
+        await RemoteControl(channel, manager).call(LeaderApi.remove_node, credentials.identity.node_id, force=True)
 
 
 async def _join_at(

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from core.model import Endpoint, NodeDescription
+from core.model import Endpoint
 from manager.state.store import Transaction
 from tests.support.commands.docker_cli import DockerCli
 from tests.support.commands.pyswarm_cli import PyswarmCli
@@ -98,13 +98,10 @@ async def test_ports_conflict_only_on_overlapping_addresses(
     assert refusal in result.stderr
 
 
-async def test_user_is_warned_of_unknown_addresses_and_of_outdated_nodes(pyswarm: PyswarmCli, cluster: MemoryCluster):
+async def test_user_is_warned_of_unknown_addresses(pyswarm: PyswarmCli):
     assert (await pyswarm(*create("local", "127.0.0.1:80:80"))).stderr == ""
-    (node,) = cluster.store.nodes()
-    await cluster.write(lambda tx: tx.update(replace(node, description=NodeDescription(hostname="old", level=4))))
     warnings = (await pyswarm(*create("db", "192.0.2.77:80:80"))).stderr
     assert "no node advertises 192.0.2.77" in warnings
-    assert "update pyswarm on old" in warnings
 
 
 async def test_stack_follows_the_host_addresses_in_its_file(

@@ -299,13 +299,6 @@ async def test_prune_takes_an_age_and_a_number_of_builds(session, cluster):
         assert [reference_of(image.spec) for image in cluster.store.all(Image)] == [b.reference("web") for b in left]
 
 
-async def test_cluster_with_an_old_manager_refuses_images(session, cluster):
-    await cluster.write(lambda tx: tx.update(replace(cluster.cluster, level=4)))
-    for method, url, body in (("POST", f"{BLOBS}/missing", {}), ("PUT", f"{BLOBS}/{DIGEST}", {})):
-        status, error = await call(session, method, url, json=body)
-        assert (status, "no images until all managers support them" in error["message"]) == (400, True)
-
-
 async def test_events_show_a_push(session, cluster, after_all_events):
     await push(session, "web", V1, Tag="latest")
     query = {"since": "0", "until": str(after_all_events), "filters": '{"type": ["image"], "scope": ["swarm"]}'}

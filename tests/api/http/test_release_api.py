@@ -191,12 +191,6 @@ async def test_releases_have_events_and_are_in_snapshots(api: Api, session: Any,
     assert restored.all(Release)[0].specs
 
 
-async def test_cluster_of_an_earlier_level_has_no_releases(api: Api) -> None:
-    await api.cluster.write(lambda tx: tx.change(tx.cluster, level=5))
-    assert (await api.get("/swarm"))["FeatureLevel"] == 5
-    assert "no releases until all managers support them" in await api.post(RELEASES, stack(), 400)
-
-
 async def test_settings_survive_dockers_updates_and_safe_needs_new_nodes(api: Api) -> None:
     async def update(status: int = 200, **settings: Any) -> Any:
         version = (await api.get("/swarm"))["Version"]["Index"]

@@ -1,4 +1,4 @@
-"""Volumes and backup targets on real managers: forwarding, older versions, and the cluster's backup."""
+"""Volumes and backup targets on real managers: forwarding, and the cluster's backup."""
 
 import base64
 from pathlib import Path
@@ -6,8 +6,7 @@ from pathlib import Path
 import pytest
 
 from core.settings.volumes import PLACEMENT
-from pyswarm.client.errors import ApiError
-from tests.support.servers.versions import PROJECT, RELEASE_0_2, Daemon, daemons, unpack
+from tests.support.servers.versions import PROJECT, Daemon, daemons
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.release, pytest.mark.timeout(300)]
@@ -47,20 +46,3 @@ def test_follower_forwards_and_a_restored_cluster_keeps_volumes_and_targets(tmp_
         (restored,) = later.client.get(VOLUMES)
         kept = ("ID", "Name", "Generation", "Labels")
         assert [restored[key] for key in kept] == [volume[key] for key in kept]
-
-
-def test_follower_of_an_older_leader_explains_what_is_missing(tmp_path: Path) -> None:
-    with daemons(tmp_path, old=unpack(RELEASE_0_2, tmp_path / "released"), new=PROJECT) as (old, new):
-        old.init()
-        new.join(old)
-        for path, body in ((f"{TARGETS}/create", TARGET), (f"{VOLUMES}/data/forget", {})):
-            with pytest.raises(ApiError, match=f"the leader, {old.addr}, does not have this feature: update it"):
-                new.client.post(path, body)
-        with pytest.raises(ApiError, match="no volumes until all managers run"):
-            new.client.get(f"{VOLUMES}/data")
-        assert new.client.get(VOLUMES) == new.client.get(TARGETS) == []
-        # Secrets and networks still use the RPCs that the older leader has.
-        add_secret(new)
-        new.client.post("/networks/create", {"Name": "back", "Driver": "overlay"})
-        new.client.delete("/secrets/keys")
-        new.client.delete("/networks/back")

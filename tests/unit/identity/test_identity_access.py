@@ -19,6 +19,7 @@ from core.model import Role
 from core.transport.rpc import error_of
 from identity import access
 from identity.access import AccessInterceptor, peer_identity, required_access
+from identity.channels import CALL_OPTIONS, MAX_REQUEST_SIZE
 from identity.credentials import Credentials
 from identity.model import NodeIdentity
 from proto import access_pb2
@@ -107,6 +108,55 @@ async def test_a_certificate_that_expires_on_an_open_connection_is_refused(metho
     assert everything.reached == [method.path]
 
 
+@pytest.mark.parametrize(
+    ("path", "code"),
+    [
+        ("/pyswarm.v1.Control/Forward", grpc.StatusCode.OK),
+        ("/pyswarm.v1.NodeCA/RenewCertificate", grpc.StatusCode.RESOURCE_EXHAUSTED),
+        ("/pyswarm.v1.Dispatcher/Session", grpc.StatusCode.RESOURCE_EXHAUSTED),
+    ],
+)
+async def test_only_rpcs_for_managers_accept_large_requests(path: str, code: grpc.StatusCode) -> None:
+    is_stream = path.endswith("/Session")
+
+    async def respond(request: Any, context: Any) -> bytes:
+        if is_stream:
+            await context.read()
+        return b""
+
+    class Reading(grpc.GenericRpcHandler):
+        def service(self, details: grpc.HandlerCallDetails) -> Any:
+            return (grpc.stream_unary_rpc_method_handler if is_stream else grpc.unary_unary_rpc_method_handler)(respond)
+
+    manager, large = Issuer().credentials(role=Role.MANAGER), bytes(MAX_REQUEST_SIZE + 1)
+    async with (
+        serving(manager.server_credentials(), Reading(), AccessInterceptor(allow_all)) as address,
+        manager.channel(address, options=CALL_OPTIONS) as channel,
+    ):
+        sent = channel.stream_unary(path)() if is_stream else channel.unary_unary(path)(large)
+        if is_stream:
+            await sent.write(large)
+        assert await sent.code() is code
+
+
+async def test_request_of_a_refused_caller_is_not_parsed() -> None:
+    parsed: list[bytes] = []
+
+    async def respond(request: Any, context: Any) -> bytes:
+        return b""
+
+    handlers = {"Forward": grpc.unary_unary_rpc_method_handler(respond, parsed.append)}
+    service = grpc.method_handlers_generic_handler("pyswarm.v1.Control", handlers)
+    manager = Issuer().credentials(role=Role.MANAGER)
+    for authorize, expected in ((refuse_all, []), (allow_all, [b"x"])):
+        async with (
+            serving(manager.server_credentials(), service, AccessInterceptor(authorize)) as address,
+            manager.channel(address) as channel,
+        ):
+            await channel.unary_unary("/pyswarm.v1.Control/Forward")(b"x").code()
+        assert parsed == expected
+
+
 class OpenStream(grpc.GenericRpcHandler):
     """Sends one response and keeps the stream open."""
 
@@ -115,7 +165,7 @@ class OpenStream(grpc.GenericRpcHandler):
             yield b"first"
             await asyncio.Event().wait()
 
-        if details.method.endswith("/Logs"):
+        if details.method.endswith("/ForwardLogs"):
             return grpc.unary_stream_rpc_method_handler(answers)
         return grpc.stream_stream_rpc_method_handler(answers)
 
@@ -125,12 +175,12 @@ async def _open(channel: grpc.aio.Channel, path: str) -> Any:
 
     The call sends no data. If the server refused a call while the client was writing, gRPC would lose the status.
     """
-    stream: Any = channel.unary_stream(path)(b"") if path.endswith("/Logs") else channel.stream_stream(path)()
+    stream: Any = channel.unary_stream(path)(b"") if path.endswith("/ForwardLogs") else channel.stream_stream(path)()
     assert await stream.read() == b"first"
     return stream
 
 
-STREAMS = ("/pyswarm.v1.Control/Logs", "/pyswarm.v1.Dispatcher/Session", "/pyswarm.v1.Raft/Exchange")
+STREAMS = ("/pyswarm.v1.Control/ForwardLogs", "/pyswarm.v1.Dispatcher/Session", "/pyswarm.v1.Raft/Exchange")
 
 
 @pytest.mark.parametrize("path", STREAMS)
@@ -270,7 +320,7 @@ class Failing(grpc.GenericRpcHandler):
             await context.write(peer_identity(context).node_id.encode())
             raise self._error
 
-        if details.method.endswith("/Logs"):
+        if details.method.endswith("/ForwardLogs"):
             return grpc.unary_stream_rpc_method_handler(generated)
         if details.method.endswith("/Exchange"):
             return grpc.stream_stream_rpc_method_handler(written)
@@ -287,11 +337,13 @@ async def test_handler_error_becomes_the_status_of_the_call(error: PyswarmError)
         ) as address,
         caller.channel(address) as channel,
     ):
-        for name in ("/GetNode", "/Logs", "/Exchange"):
+        for name in ("/Forward", "/ForwardLogs", "/Exchange"):
             method = next(method for method in all_methods() if method.path.endswith(name))
             with pytest.raises(type(error), match=error.message):
                 await call(channel, method)
-        responses = [response async for response in _until_error(channel.unary_stream("/pyswarm.v1.Control/Logs")(b""))]
+        responses = [
+            response async for response in _until_error(channel.unary_stream("/pyswarm.v1.Control/ForwardLogs")(b""))
+        ]
         written = [
             response async for response in _until_error(channel.stream_stream("/pyswarm.v1.Raft/Exchange")(iter([b""])))
         ]

@@ -8,7 +8,6 @@ from aiohttp import web
 
 from core.docker.images import MAX_BLOB
 from core.errors import InvalidArgument, ResourceExhausted, Unavailable
-from core.model import Image
 from core.units import format_size
 from manager.images.catalog import source_of
 from pyswarm.common import api
@@ -29,7 +28,6 @@ async def missing(request: web.Request) -> web.Response:
     `Sizes` has the sizes of the others.
     """
     cluster, digests = control(request), read_digests(await read_body(request))
-    await cluster.check_kind(Image)
     view, _ = await cluster.read_state()
     store = node_of(request).images().store
     # `touch` keeps a present blob for as long as a new upload.
@@ -45,7 +43,7 @@ async def upload(request: web.Request) -> web.Response:
 
     With the parameter `size`, a blob that does not fit is refused at once.
     """
-    await control(request).check_kind(Image)
+    control(request)  # refuses the request on a worker
     await receive_blob(request, node_of(request).images().store)
     return done(201)
 

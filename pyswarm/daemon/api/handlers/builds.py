@@ -9,7 +9,6 @@ from pathlib import Path
 from aiohttp import web
 
 from core.errors import InvalidArgument, PyswarmError
-from core.model import Image
 from pyswarm.common import api
 from pyswarm.common.builds.recipe import MAIN, Recipe
 from pyswarm.common.http import JSON, as_json, json_response, read_body
@@ -25,26 +24,26 @@ _LONGEST_BUILD = 24 * 3600
 
 async def missing(request: web.Request) -> web.Response:
     """Return in `Missing` those of `Digests` that this node lacks."""
-    pieces, digests = (await _builds(request)).pieces, read_digests(await read_body(request))
+    pieces, digests = _builds(request).pieces, read_digests(await read_body(request))
     found = await asyncio.to_thread(lambda: [digest for digest in digests if not pieces.touch(digest)])
     return json_response(api.MissingBlobs(Missing=found))
 
 
 async def upload(request: web.Request) -> web.Response:
     """Store the body as a piece, in the same way as a blob. Unused pieces are removed after two weeks."""
-    await receive_blob(request, (await _builds(request)).pieces, MAX_PIECE)
+    await receive_blob(request, _builds(request).pieces, MAX_PIECE)
     return done(201)
 
 
 async def prune(request: web.Request) -> web.Response:
     """Remove the pieces that no build has used in the last ten minutes."""
-    await asyncio.to_thread((await _builds(request)).remove_pieces, 0)
+    await asyncio.to_thread(_builds(request).remove_pieces, 0)
     return done(204)
 
 
 async def note_local(request: web.Request) -> web.Response:
     """Record that a client on this machine has just built for `Seconds`, so that the node may delete that cache."""
-    builds, seconds = await _builds(request), Fields(await read_body(request)).number("Seconds")
+    builds, seconds = _builds(request), Fields(await read_body(request)).number("Seconds")
     if not 0 < seconds <= _LONGEST_BUILD:
         raise InvalidArgument(f"Seconds must be above 0, and at most {_LONGEST_BUILD}")
     builds.record(time.time() - seconds)
@@ -57,7 +56,7 @@ async def build(request: web.Request) -> web.StreamResponse:
     Each line of the response is a JSON object with a line of `Output`. The last has an `Error`, or the image's `ID` and
     its `Manifests`. Closing the connection ends the build. `pyswarm/client/images/builders.py` writes the body.
     """
-    builds, job = await _builds(request), _read_job(Fields(await read_body(request)))
+    builds, job = _builds(request), _read_job(Fields(await read_body(request)))
     blobs, loop = node_of(request).images().store, asyncio.get_running_loop()
     response = web.StreamResponse(headers=JSON)
     record(request, response.status)
@@ -85,8 +84,8 @@ async def build(request: web.Request) -> web.StreamResponse:
     return response
 
 
-async def _builds(request: web.Request) -> NodeBuilds:
-    await control(request).check_kind(Image)
+def _builds(request: web.Request) -> NodeBuilds:
+    control(request)  # refuses the request on a worker
     return _builds_in(node_of(request).build_folder, node_of(request).engine_url)
 
 

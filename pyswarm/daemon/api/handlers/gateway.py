@@ -48,7 +48,6 @@ async def update(request: web.Request) -> web.Response:
     They are `Host`, `Port`, `OIDCIssuer`, `OIDCClientID`, `OIDCClientSecret`, and the files of the `Terminal`.
     """
     cluster, fields = control(request), Fields(await read_body(request))
-    await cluster.check_kind(Gateway)
     stored = gateway_of((await cluster.read_state()).view)
     spec = _changed(stored.spec if stored else GatewaySpec(port=GATEWAY_PORT), fields)
     await cluster.create_object(Certificate(spec=CertificateSpec(ROOT)), new_request_id())

@@ -71,7 +71,6 @@ async def create(request: web.Request) -> web.Response:
 async def remove(request: web.Request) -> web.Response:
     """Remove an image with all its tags, unless it is in use."""
     cluster = control(request)
-    await cluster.check_kind(Image)
     await cluster.remove_image(request.match_info["ref"])
     return done(204)
 
@@ -95,7 +94,6 @@ async def prune(request: web.Request) -> web.Response:
         keep = KEPT_BUILDS
     is_dry_run = fields.flag("DryRun")
     fields.refuse_others()
-    await cluster.check_kind(Image)
     if is_dry_run:
         view, now = await cluster.read_state()
         pruned = unused_images(view, now, min_age, keep)

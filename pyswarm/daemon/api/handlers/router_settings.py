@@ -6,7 +6,6 @@ from contextlib import suppress
 from aiohttp import web
 
 from core.errors import OutOfSequence
-from core.model import Router
 from manager.control.api import ControlApi
 from manager.routing.router_keeper import awaits_image
 from manager.routing.settings import router_of
@@ -33,7 +32,6 @@ async def update(request: web.Request) -> web.Response:
     With `Restart`, the router's tasks are replaced. With `RenewImage`, the leader makes the default image again.
     """
     cluster, body = control(request), await read_body(request)
-    await cluster.check_kind(Router)
     for attempts_left in reversed(range(_ATTEMPTS)):
         fields, view = Fields(body), (await cluster.read_state()).view
         restart, renew_image = fields.flag("Restart"), fields.flag("RenewImage")

@@ -8,35 +8,32 @@ from structlog.testing import capture_logs
 
 from core.errors import NotLeader
 from core.model import Role
-from core.transport.rpc import abort
-from identity.access import Context
+from identity.access import AccessInterceptor
 from identity.credentials import Credentials
-from proto import control_pb2 as pb
-from proto.control_pb2_grpc import ControlServicer, add_ControlServicer_to_server
+from manager.control import add_control_to_server
 from pyswarm.daemon.node.enrollment import withdraw
 from tests.support.data.certificates import Issuer
 
 UNREACHABLE = "127.0.0.1:1"
 
 
-class FakeManager(ControlServicer):
+class FakeManager:
     """Records the ids of removed nodes. If `leader` is set, the manager refuses each removal and names this leader."""
 
     def __init__(self, leader: str | None = None) -> None:
         self.leader = leader
         self.removed: list[tuple[str, bool]] = []
 
-    async def RemoveNode(self, request: pb.RemoveNodeRequest, context: Context) -> pb.Empty:
+    async def remove_node(self, ref: str, force: bool) -> None:
         if self.leader is not None:
-            await abort(context, NotLeader(self.leader))
-        self.removed.append((request.ref, request.force))
-        return pb.Empty()
+            raise NotLeader(self.leader)
+        self.removed.append((ref, force))
 
 
 @asynccontextmanager
 async def serving(manager: FakeManager, credentials: Credentials) -> AsyncIterator[str]:
-    server = grpc.aio.server()
-    add_ControlServicer_to_server(manager, server)
+    server = grpc.aio.server(interceptors=[AccessInterceptor(lambda identity, access: None)])
+    add_control_to_server(manager, server)
     port = server.add_secure_port("127.0.0.1:0", credentials.server_credentials())
     await server.start()
     try:

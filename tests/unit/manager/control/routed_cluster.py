@@ -13,12 +13,11 @@ import grpc
 
 from core.errors import NotLeader, Unavailable
 from core.ids import new_id
-from core.levels import LEVEL
 from identity.access import AccessInterceptor
 from identity.channels import SERVER_OPTIONS
 from identity.credentials import Credentials
 from manager.control import RoutedControl, add_control_to_server
-from raft import Leadership, Member
+from raft import Leadership
 from tests.support.memory.control_world import ControlWorld
 from tests.support.raft.managers import Authority
 
@@ -39,11 +38,6 @@ class Follower:
     def watch_leadership(self, callback: Callable[[Leadership], None]) -> Callable[[], None]:
         self._watchers.append(callback)
         return lambda: self._watchers.remove(callback)
-
-    def members(self) -> tuple[Member, ...]:
-        """Return the leader, which runs the current version."""
-        leader = self.leadership
-        return (Member(leader.leader_id, leader.leader_addr, True, leader=True, level=LEVEL),)
 
     def follow(self, leader_id: str, addr: str, is_leader: bool = False) -> None:
         self.leadership = Leadership(self.leadership.term + 1, leader_id, addr, is_leader)

@@ -24,10 +24,7 @@ from core.model import (
     VolumeSpec,
 )
 from core.settings.volumes import BACKUP, PLACEMENT
-from manager.control.calls import LeaderCalls
 from manager.state.store import KINDS
-from proto import control_pb2 as pb
-from raft import Member
 from tests.support.memory.control_world import ControlWorld
 from tests.unit.manager.control import routed_cluster
 
@@ -88,15 +85,6 @@ async def test_too_large_requests_are_refused(world: ControlWorld):
         await world.control.command_volume(replace(PIN, labels=labels))
 
 
-@pytest.mark.parametrize(
-    ("name", "request_"),
-    [("create_object", pb.CreateObjectRequest()), ("remove_object", pb.RemoveObjectRequest(kind="x"))],
-)
-async def test_leader_refuses_a_kind_of_a_later_version(name: str, request_: Any):
-    with pytest.raises(FailedPrecondition, match="does not have this kind of object: update it"):
-        vars(LeaderCalls)[name].arguments(request_)
-
-
 async def test_follower_reads_every_kind_from_its_own_store_after_the_barrier(cluster: routed_cluster.Cluster):
     for kind in KINDS.values():
         assert await cluster.control.list_objects(kind, {}) == []
@@ -133,15 +121,3 @@ async def test_follower_forwards_volume_commands_and_their_errors(cluster: route
         await cluster.control.remove_object(BackupTarget, "offsite")
     with pytest.raises(FailedPrecondition, match="not being moved"):
         await cluster.control.command_volume(VolumeCommand(VolumeAction.CANCEL, "data"))
-
-
-async def test_error_below_the_feature_level_names_the_old_managers(world: ControlWorld):
-    await world.change(lambda tx: tx.update(replace(tx.cluster, level=4)))
-    world.members = [Member("m1", "m1:2377", True, True, level=5), Member("m2", "m2:2377", True, False, level=4)]
-    with pytest.raises(FailedPrecondition, match=r"no volumes until all managers support them: update pyswarm on m2$"):
-        await world.control.command_volume(PIN)
-    with pytest.raises(FailedPrecondition, match=r"no backup targets until .*: update pyswarm on m2$"):
-        await world.control.create_object(TARGET, b"1")
-    del world.members[1]
-    with pytest.raises(FailedPrecondition, match="try again in a moment"):
-        await world.control.remove_object(BackupTarget, "offsite")

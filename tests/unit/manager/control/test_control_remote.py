@@ -27,10 +27,7 @@ from core.model import (
     UpdateState,
 )
 from manager.control import TaskCounts
-from manager.control.remote import _decode_lines
 from manager.transactions.cluster import Rotations
-from proto.control_pb2 import LogsRequest
-from proto.control_pb2_grpc import ControlStub
 from raft import Leadership
 from tests.support.memory.control_world import ControlWorld, make_spec
 from tests.unit.manager.control.routed_cluster import Cluster
@@ -145,17 +142,10 @@ async def test_logs_are_streamed_from_the_leader(cluster: Cluster, world: Contro
             pass
 
 
-async def test_log_lines_are_sent_in_blocks_but_singly_to_an_older_manager(cluster: Cluster, world: ControlWorld):
+async def test_log_lines_are_sent_in_blocks(cluster: Cluster, world: ControlWorld):
     await cluster.control.create_service(make_spec(), b"1")
     world.lines = [LogLine("s", "n", "t", number, number == 2, b"%d\n" % number, "a=b") for number in range(3)]
     assert [list(block) async for block in cluster.control.logs(["web"], [], LogOptions())] == [world.lines]
-    with_batches = LogsRequest(service_refs=["web"], accepts_batches=True)
-    async with cluster.credentials.channel(cluster.leaders[0].addr, server=cluster.leaders[0].id) as channel:
-        messages = [message async for message in ControlStub(channel).Logs(LogsRequest(service_refs=["web"]))]
-        (batch,) = [message async for message in ControlStub(channel).Logs(with_batches)]
-    assert [(message.data, len(message.following)) for message in messages] == [(b"0\n", 0), (b"1\n", 0), (b"2\n", 0)]
-    assert list(_decode_lines(batch)) == world.lines
-    assert not batch.HasField("block")
 
 
 async def test_leader_refuses_a_malformed_spec(cluster: Cluster):

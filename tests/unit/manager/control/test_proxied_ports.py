@@ -7,8 +7,6 @@ import pytest
 from core.errors import FailedPrecondition, InvalidArgument
 from core.model import NodeDescription, Protocol
 from core.settings.proxy_protocol import LABEL, proxy_versions
-from manager.state.version_skew import check_known
-from proto import control_pb2 as pb
 from tests.support.memory.control_world import ControlWorld, host, ingress
 
 
@@ -78,12 +76,3 @@ async def test_label_is_refused_while_a_node_runs_an_earlier_version(world: Cont
     with pytest.raises(FailedPrecondition, match="newer version of pyswarm on every node: update pyswarm on w1"):
         await world.change_service(plain, labels={LABEL: "8080"})
     assert (await world.change_service(proxied, replicas=2)).spec.replicas == 2
-
-
-def test_label_is_refused_if_the_leader_runs_an_earlier_version() -> None:
-    request = pb.CreateServiceRequest()
-    check_known(request, 1, "m1:2377")
-    request.spec.labels[LABEL] = "8080"
-    check_known(request, 2, "m1:2377")
-    with pytest.raises(FailedPrecondition, match=rf"label {LABEL} cannot be stored: the leader, m1:2377, runs"):
-        check_known(request, 1, "m1:2377")

@@ -4,16 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from core.codec import encode
 from core.errors import FailedPrecondition, InvalidArgument, ResourceExhausted
-from core.levels import LEVEL_0_3
 from core.model import EndpointSpec, PortConfig, Role, Service, ServiceMode
 from core.model.routes import Route
 from core.settings import routes
 from core.settings.labels import STACK
 from core.settings.routes import route_labels, valid_routes
-from manager.state.version_skew import check_known
-from proto import control_pb2 as pb
 from tests.support.memory.control_world import ControlWorld, make_spec
 
 SHOP = Route("shop.test", port=80)
@@ -154,33 +150,6 @@ async def test_cluster_with_an_old_manager_has_no_routes(world: ControlWorld) ->
     await world.replicator.update(lambda tx: tx.update(replace(tx.cluster, level=4)))
     with pytest.raises(FailedPrecondition, match=r"a route cannot be stored .* Update pyswarm on host-m2"):
         await world.create(labels=labels("", SHOP))
-
-
-def test_route_is_not_forwarded_to_an_old_leader() -> None:
-    request = pb.CreateServiceRequest(spec=encode(make_spec("web", labels=labels("", SHOP))))
-    check_known(request, LEVEL_0_3, "m1")
-    with pytest.raises(FailedPrecondition, match="a route cannot be stored: the leader, m1"):
-        check_known(request, LEVEL_0_3 - 1, "m1")
-
-
-@pytest.mark.parametrize(
-    ("values", "text"),
-    [
-        ({"protocol": "https"}, "protocol=https"),
-        ({"idempotent": True}, "idem"),
-        ({"password": "users"}, "password=users"),
-    ],
-)
-async def test_new_settings_wait_for_all_managers(world: ControlWorld, values: dict, text: str) -> None:
-    stored = labels("", replace(SHOP, **values))
-    with pytest.raises(FailedPrecondition, match=f"a route with port=80,{text}.* the leader, m1"):
-        check_known(pb.CreateServiceRequest(spec=encode(make_spec("web", labels=stored))), 5, "m1")
-    await world.add_node("m2", Role.MANAGER)
-    world.consensus.members = lambda: [replace(member, level=5) for member in world.members]
-    await world.replicator.update(lambda tx: tx.update(replace(tx.cluster, level=5)))
-    with pytest.raises(FailedPrecondition, match=f"a route with port=80,{text}.* Update pyswarm on host-m2"):
-        await world.create(labels=stored)
-    await world.create(labels=labels("", SHOP))
 
 
 async def test_numbers_of_routes_are_limited(world: ControlWorld) -> None:

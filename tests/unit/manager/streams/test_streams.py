@@ -18,7 +18,6 @@ from core.model import Node, NodeDescription, NodeState, NodeStatus, Role
 from core.transport.streams import KEPT_CONNECTIONS, MAX_DATA, Stream
 from identity.access import AccessInterceptor
 from identity.channels import SERVER_OPTIONS
-from manager.control.remote import RemoteControl
 from manager.state.store import Store
 from manager.streams.node_streams import Streams
 from proto.dispatcher_pb2 import Register
@@ -295,16 +294,6 @@ async def test_leader_invites_connected_nodes_whose_version_has_streams():
             leader.dispatcher.invite("n2", invitation)
         leader.dispatcher.invite("n1", invitation)
         assert await agent.next("invitation") == invitation
-
-
-async def test_leader_whose_version_has_no_streams_is_named():
-    issuer, server = Issuer(), grpc.aio.server()
-    port = server.add_secure_port("127.0.0.1:0", issuer.credentials("l", Role.MANAGER).server_credentials())
-    await server.start()
-    async with issuer.credentials("m", Role.MANAGER).channel(f"127.0.0.1:{port}") as channel:
-        with pytest.raises(FailedPrecondition, match="pyswarm on the leader, l:2377, does not have this feature"):
-            await RemoteControl(channel, "l:2377").invite_node("w", "s", b"t", "m:2377")
-    await server.stop(0)
 
 
 async def test_leader_names_a_node_whose_version_has_no_streams():

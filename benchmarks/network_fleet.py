@@ -24,6 +24,7 @@ from core.logs import configure
 from core.model import (
     ClusterSpec,
     ContainerSpec,
+    Network,
     NetworkReference,
     NetworkSpec,
     Service,
@@ -118,8 +119,9 @@ async def measure(agents: int, changes: int) -> dict[str, Any]:
         progress = Progress(manager)
         services = [await create(manager, "plain")]
         for number in range(agents // 10):
-            network = await manager.control.create_network(NetworkSpec(f"net-{number}"), secrets.token_bytes(16))
-            services.append(await create(manager, f"connected-{number}", network.id))
+            network = Network(spec=NetworkSpec(f"net-{number}"))
+            network_id = await manager.control.create_object(network, secrets.token_bytes(16))
+            services.append(await create(manager, f"connected-{number}", network_id))
         await progress.reached(TaskState.RUNNING, TASKS * len(services))
         progress.close()
         result = {

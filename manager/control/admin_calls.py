@@ -5,7 +5,6 @@ from typing import NoReturn
 from core.errors import PermissionDenied
 from core.model import ClusterSpec, NodeSpec, RouterSpec, StoreObject, TokenChange
 from manager.control.api import NO_ROTATIONS
-from manager.state.store import Kind
 from manager.transactions.cluster import Rotations
 
 
@@ -26,13 +25,7 @@ class AdminCalls:
     def remove_node(self, ref: str, force: bool) -> NoReturn:
         raise AdminsOnly
 
-    def create_object(self, item: StoreObject, request_id: bytes) -> NoReturn:
-        raise AdminsOnly
-
     def update_object(self, item: StoreObject) -> NoReturn:
-        raise AdminsOnly
-
-    def remove_object(self, kind: Kind, ref: str) -> NoReturn:
         raise AdminsOnly
 
     def change_tokens(self, change: TokenChange) -> NoReturn:

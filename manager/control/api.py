@@ -16,8 +16,6 @@ from core.model import (
     ImageSpec,
     LogBlock,
     LogOptions,
-    Network,
-    NetworkSpec,
     Node,
     NodeSpec,
     Release,
@@ -158,11 +156,6 @@ class LeaderApi(Protocol):
         """Return the autoscaler's last decisions about these services; without ids, about all services."""
         ...
 
-    @repeatable_write
-    async def create_secret_or_config(self, spec: SecretOrConfigSpec, request_id: bytes) -> str:
-        """Create a secret or config and return its id. Repeated calls with the same `request_id` create one object."""
-        ...
-
     @write
     async def update_secret_or_config(self, item_id: str, version: int, spec: SecretOrConfigSpec) -> None:
         """Replace the labels of a secret or config. Raises InvalidArgument for any other change.
@@ -193,26 +186,6 @@ class LeaderApi(Protocol):
         """
         ...
 
-    @write
-    async def remove_secret_or_config(self, kind: SecretOrConfigKind, ref: str) -> None:
-        """Remove a secret or config with all its versions. Raises InvalidArgument while a service uses a version."""
-        ...
-
-    @repeatable_write
-    async def create_network(self, spec: NetworkSpec, request_id: bytes) -> Network:
-        """Create a network. Repeated calls with the same `request_id` create one network.
-
-        The allocator assigns a subnet later if `spec` has none.
-
-        Raises AlreadyExists if a network has the name, and InvalidArgument if another network overlaps the subnet.
-        """
-        ...
-
-    @write
-    async def remove_network(self, ref: str) -> None:
-        """Remove a network. Its name is free at once. Raises FailedPrecondition while a service uses the network."""
-        ...
-
     @repeatable_write
     async def create_object(self, item: StoreObject, request_id: bytes) -> str:
         """Create an object with the kind and the spec of `item`, and return its id (see manager.control.kinds).
@@ -227,7 +200,9 @@ class LeaderApi(Protocol):
         ...
 
     @write
-    async def remove_object(self, kind: Kind, ref: str) -> None: ...
+    async def remove_object(self, kind: Kind, ref: str) -> None:
+        """Remove an object, and of a secret or config all versions. Refuses an object that is in use."""
+        ...
 
     @write
     async def change_tokens(self, change: TokenChange) -> None:

@@ -24,7 +24,6 @@ from core.model import (
     LogBlock,
     LogOptions,
     Network,
-    NetworkSpec,
     Node,
     Release,
     ReleaseRequest,
@@ -58,7 +57,7 @@ from manager.diagnosis.counts import TaskCounts
 from manager.finding import OF_HOSTS, SubjectKind
 from manager.images.catalog import find_image
 from manager.state.lookup import find_newest_task, find_service
-from manager.state.store import STORED, Event, Store, View, lookup
+from manager.state.store import STORED, Event, Kind, Store, View, lookup
 from manager.streams.watch import Changes, Selector
 from manager.teams import policy
 from manager.teams.rights import Rights
@@ -69,6 +68,8 @@ T = TypeVar("T", bound=StoreObject)
 Owned = TypeVar("Owned", bound=Service | Secret | Config | Network | Volume | Image)
 """An object that belongs to a team by its name."""
 
+_CREATED_BY_TEAMS = (Secret, Config, Network)
+"""Only admins may call `create_object` and `remove_object` for other kinds."""
 _SUBJECTS = (SubjectKind.NODE, SubjectKind.VOLUME, SubjectKind.IMAGE, SubjectKind.STACK, SubjectKind.TEAM)
 _NAME_RULE = "An object's name must begin with its stack and _, as in STACK_data, and an image's with its stack and /. "
 _ACTIONS = (
@@ -321,10 +322,19 @@ class TeamControl(AdminCalls):
         self.require_stack(stack)
         await self._control.set_maintenance(stack, enabled, allow, by)
 
-    async def create_secret_or_config(self, spec: SecretOrConfigSpec, request_id: bytes) -> str:
-        self.require(spec.name)
-        _refuse_record(spec.name)
-        return await self._control.create_secret_or_config(spec, request_id)
+    async def create_object(self, item: StoreObject, request_id: bytes) -> str:
+        if not isinstance(item, _CREATED_BY_TEAMS):
+            raise AdminsOnly
+        self.require(item.spec.name)
+        if not isinstance(item, Network):
+            _refuse_record(item.spec.name)
+        return await self._control.create_object(item, request_id)
+
+    async def remove_object(self, kind: Kind, ref: str) -> None:
+        if not issubclass(kind, _CREATED_BY_TEAMS):
+            raise AdminsOnly
+        own_id = await self._changed_id(kind, ref)
+        await self._control.remove_object(kind, own_id)
 
     async def update_secret_or_config(self, item_id: str, version: int, spec: SecretOrConfigSpec) -> None:
         own_id = await self._changed_id(kind_of(spec), item_id)
@@ -347,18 +357,6 @@ class TeamControl(AdminCalls):
         _refuse_record(item.spec.name)
         own_id = await self._changed_id(kind, ref)
         return await self._control.add_secret_or_config_version(kind, own_id, data, request_id, keep_services, by)
-
-    async def remove_secret_or_config(self, kind: SecretOrConfigKind, ref: str) -> None:
-        own_id = await self._changed_id(kind, ref)
-        await self._control.remove_secret_or_config(kind, own_id)
-
-    async def create_network(self, spec: NetworkSpec, request_id: bytes) -> Network:
-        self.require(spec.name)
-        return await self._control.create_network(spec, request_id)
-
-    async def remove_network(self, ref: str) -> None:
-        own_id = await self._changed_id(Network, ref)
-        await self._control.remove_network(own_id)
 
     async def command_volume(self, command: VolumeCommand) -> None:
         if command.action not in _ACTIONS or command.node_is_off:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from core.ids import new_id
-from core.model import ContainerSpec, NetworkSpec, Quota, ServiceSpec, TaskSpec, User
+from core.model import ContainerSpec, Network, NetworkSpec, Quota, ServiceSpec, TaskSpec, User
 from core.model.network import NetworkReference
 from core.settings.labels import STACK
 from pyswarm.daemon.node_api import InitRequest
@@ -48,9 +48,9 @@ async def run_hosted(folder: Path, **settings: object) -> AsyncIterator[Hosted]:
                 await gateway.add_team(name, quota=Quota(tasks=10))
                 labels = {STACK: name}
                 spec = NetworkSpec(f"{name}_default", labels=labels)
-                network = await cluster.control.create_network(spec, new_id().encode())
+                network_id = await cluster.control.create_object(Network(spec=spec), new_id().encode())
                 container = ContainerSpec(image="busybox", env=(f"PASSWORD={PASSWORD}",))
-                task = TaskSpec(container=container, networks=(NetworkReference(network.id),))
+                task = TaskSpec(container=container, networks=(NetworkReference(network_id),))
                 service = ServiceSpec(f"{name}_web", labels=labels, task=task, replicas=1)
                 await cluster.control.create_service(service, new_id().encode())
             yield Hosted(gateway, engine)

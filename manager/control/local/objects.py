@@ -1,9 +1,7 @@
-"""The calls that work for every kind of stored object, and those for networks and tasks, which need no more."""
+"""The calls that work for every kind of stored object, and the one for tasks, which needs no more."""
 
 from core.errors import InvalidArgument
 from core.model import (
-    Network,
-    NetworkSpec,
     StoreObject,
     Task,
 )
@@ -38,7 +36,12 @@ class ObjectCalls(ControlBase):
         return found if public is None else public(found)
 
     async def create_object(self, item: StoreObject, request_id: bytes) -> str:
-        return await self._create(type(item), getattr(item, "spec", None), request_id)
+        item_id = id_for(request_id)
+        writes = writes_of(type(item))
+        spec = getattr(item, "spec", None)
+        writes.validate(spec)
+        await self._replicator.update(lambda tx: writes.create(tx, item_id, spec))
+        return item_id
 
     async def update_object(self, item: StoreObject) -> None:
         writes = writes_of(type(item))
@@ -48,24 +51,8 @@ class ObjectCalls(ControlBase):
         await self._replicator.update(lambda tx: update(tx, item))
 
     async def remove_object(self, kind: Kind, ref: str) -> None:
-        await self._remove(kind, ref)
+        writes = writes_of(kind)
+        await self._replicator.update(lambda tx: writes.remove(tx, ref))
 
     async def list_tasks(self, filters: Filters) -> list[Task]:
         return await self.list_objects(Task, filters)
-
-    async def create_network(self, spec: NetworkSpec, request_id: bytes) -> Network:
-        return self._written(Network, await self._create(Network, spec, request_id))
-
-    async def remove_network(self, ref: str) -> None:
-        await self._remove(Network, ref)
-
-    async def _create(self, kind: Kind, spec: object, request_id: bytes) -> str:
-        item_id = id_for(request_id)
-        writes = writes_of(kind)
-        writes.validate(spec)
-        await self._replicator.update(lambda tx: writes.create(tx, item_id, spec))
-        return item_id
-
-    async def _remove(self, kind: Kind, ref: str) -> None:
-        writes = writes_of(kind)
-        await self._replicator.update(lambda tx: writes.remove(tx, ref))

@@ -8,9 +8,7 @@ from core.model import (
     SecretOrConfigKind,
     SecretOrConfigSpec,
 )
-from core.model.secrets_and_configs import kind_of
-from manager.control.local.base import id_for
-from manager.control.local.objects import ObjectCalls
+from manager.control.local.base import ControlBase, id_for
 from manager.routing.certificates.secret_checks import check_new_version
 from manager.state.store import Transaction, lookup
 from manager.storage.target_secrets import check_target_secret
@@ -22,10 +20,7 @@ from manager.validation import (
 )
 
 
-class SecretAndConfigCalls(ObjectCalls):
-    async def create_secret_or_config(self, spec: SecretOrConfigSpec, request_id: bytes) -> str:
-        return await self._create(kind_of(spec), spec, request_id)
-
+class SecretAndConfigCalls(ControlBase):
     async def update_secret_or_config(self, item_id: str, version: int, spec: SecretOrConfigSpec) -> None:
         validate_labels(spec)
         await self._replicator.update(lambda tx: secrets_and_configs.update(tx, item_id, version, spec))
@@ -61,6 +56,3 @@ class SecretAndConfigCalls(ObjectCalls):
         while services_left:
             version_id, services_left = await self._replicator.update(add)
         return version_id
-
-    async def remove_secret_or_config(self, kind: SecretOrConfigKind, ref: str) -> None:
-        await self._remove(kind, ref)

@@ -10,7 +10,7 @@ from aiohttp import web
 
 from core.docker.images import is_image_name
 from core.errors import InvalidArgument, NotFound, PermissionDenied
-from core.model import Task
+from core.model import Network, Task
 from manager.control.for_teams import TeamControl
 from manager.teams.policy import check_image
 from pyswarm.common.http import as_json, json_response, parse_json, read_body
@@ -178,13 +178,13 @@ async def create_network(request: web.Request) -> web.Response:
     body = await read_body(request)
     if Fields(body).text("Driver") != "overlay":
         raise PermissionDenied("only admins may create a node's own networks: use the driver overlay")
-    network = await rpc(control(request).create_network(read_network_spec(body), new_request_id()))
-    return json_response({"Id": network.id, "Warning": ""}, status=201)
+    network_id = await rpc(control(request).create_object(Network(spec=read_network_spec(body)), new_request_id()))
+    return json_response({"Id": network_id, "Warning": ""}, status=201)
 
 
 async def remove_network(request: web.Request) -> web.Response:
     """Remove a network of the cluster."""
-    await rpc(control(request).remove_network(request.match_info["ref"]))
+    await rpc(control(request).remove_object(Network, request.match_info["ref"]))
     return done(204)
 
 

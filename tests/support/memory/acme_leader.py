@@ -19,6 +19,7 @@ from core.model import (
     LogBlock,
     LogLine,
     LogOptions,
+    Secret,
     SecretSpec,
     Task,
     TaskState,
@@ -68,7 +69,7 @@ class AcmeLeader(ControlWorld):
         await self.configure(dns_image="busybox", dns_command=("busybox", "sh", "-c", script, "job"), **values)
 
     async def add_secret(self, name: str, data: str) -> None:
-        await self.control.create_secret_or_config(SecretSpec(name, data=data.encode()), name.encode())
+        await self.control.create_object(Secret(spec=SecretSpec(name, data=data.encode())), name.encode())
 
     def certificate(self, name: str) -> Certificate:
         found = self.store.named(Certificate, name)

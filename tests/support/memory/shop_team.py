@@ -4,7 +4,7 @@ from dataclasses import replace
 from typing import Any
 
 from core.ids import new_id
-from core.model import ContainerSpec, NetworkReference, NetworkSpec, ServiceSpec, TaskSpec, Team, TeamSpec
+from core.model import ContainerSpec, Network, NetworkReference, NetworkSpec, ServiceSpec, TaskSpec, Team, TeamSpec
 from core.settings.labels import STACK
 from manager.control.kinds import writes_of
 from tests.support.memory.control_world import ControlWorld
@@ -45,7 +45,7 @@ async def new_world(*teams: TeamSpec) -> ControlWorld:
     world = ControlWorld()
     await world.create_cluster()
     for name in ("shop_net", "blog_net", "proxy"):
-        await world.control.create_network(NetworkSpec(name), request_id())
+        await world.control.create_object(Network(spec=NetworkSpec(name)), request_id())
     for spec in teams:
         await put_team(world, spec)
     return world

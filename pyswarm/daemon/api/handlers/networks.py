@@ -87,8 +87,8 @@ async def create(request: web.Request) -> web.StreamResponse:
     cluster, spec = control(request), read_network_spec(options)
     if await _is_local(request, name):
         raise _name_in_use(name)
-    network = await rpc(cluster.create_network(spec, new_request_id()))
-    return json_response(api.CreatedNetwork(Id=network.id, Warning=""), status=201)
+    network_id = await rpc(cluster.create_object(Network(spec=spec), new_request_id()))
+    return json_response(api.CreatedNetwork(Id=network_id, Warning=""), status=201)
 
 
 async def check(request: web.Request) -> web.Response:
@@ -112,13 +112,13 @@ async def remove(request: web.Request) -> web.StreamResponse:
 
 async def _remove(request: web.Request, network_id: str) -> None:
     try:
-        await control(request).remove_network(network_id)
+        await control(request).remove_object(Network, network_id)
     except FailedPrecondition:
         # Perhaps this node has not reported yet that the network's last container was removed.
         if (attachments := node_of(request).attachments()) is None:
             raise
         await attachments.refresh()
-        await control(request).remove_network(network_id)
+        await control(request).remove_object(Network, network_id)
 
 
 async def connect(request: web.Request) -> web.StreamResponse:
@@ -149,7 +149,7 @@ async def prune(request: web.Request) -> web.StreamResponse:
         for network in await cluster.list_objects(Network, {"dangling": ["true"]}):
             if not network.spec.ingress and wanted.matches(network.spec.labels, network.meta.created_at):
                 with suppress(NotFound, FailedPrecondition):  # The network was removed, or is now in use.
-                    await cluster.remove_network(network.id)
+                    await cluster.remove_object(Network, network.id)
                     deleted.append(network.spec.name)
     return json_response(api.PrunedNetworks(NetworksDeleted=deleted or None))
 

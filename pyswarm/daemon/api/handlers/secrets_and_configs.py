@@ -5,7 +5,7 @@ from collections.abc import Callable
 from aiohttp import web
 
 from core.ids import is_id
-from core.model import Config, Secret, SecretOrConfigKind, SecretOrConfigSpec
+from core.model import Config, Secret, SecretOrConfigKind, SecretOrConfigSpec, SecretSpec
 from manager.state.store import lookup
 from manager.transactions.references import version_with
 from pyswarm.common import api
@@ -28,9 +28,8 @@ class _Writes:
     async def create(self, request: web.Request) -> web.Response:
         cluster = control(request)
         spec = self._spec(await read_body(request))
-        return json_response(
-            api.Created(ID=await rpc(cluster.create_secret_or_config(spec, new_request_id()))), status=201
-        )
+        item = Secret(spec=spec) if isinstance(spec, SecretSpec) else Config(spec=spec)
+        return json_response(api.Created(ID=await rpc(cluster.create_object(item, new_request_id()))), status=201)
 
     async def update(self, request: web.Request) -> web.Response:
         """Change the labels. Nothing else can be changed."""
@@ -68,7 +67,7 @@ class _Writes:
         return json_response(api.Comparison(Same=is_same, ID=used.id if used else ""))
 
     async def remove(self, request: web.Request) -> web.Response:
-        await rpc(control(request).remove_secret_or_config(self._kind, request.match_info["ref"]))
+        await rpc(control(request).remove_object(self._kind, request.match_info["ref"]))
         return done(204)
 
 

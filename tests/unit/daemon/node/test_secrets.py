@@ -42,8 +42,8 @@ async def test_RFT_08_secrets_and_configs_are_encrypted_on_disks_and_in_backups(
     await leader.init()
     await follower.join_as_manager(leader)
     control = follower.api.control()
-    secret_id = await control.create_secret_or_config(SecretSpec(NAME, data=HIDDEN), b"1")
-    await control.create_secret_or_config(ConfigSpec(NAME, data=SETTINGS), b"2")
+    secret_id = await control.create_object(Secret(spec=SecretSpec(NAME, data=HIDDEN)), b"1")
+    await control.create_object(Config(spec=ConfigSpec(NAME, data=SETTINGS)), b"2")
     newer_id = await control.add_secret_or_config_version(Secret, NAME, NEWER, b"3")
     assert (await control.get_object(Secret, NAME)).id == newer_id != secret_id
     assert (await control.get_object(Secret, NAME)).spec.data == b""
@@ -63,7 +63,7 @@ async def test_RFT_08_secrets_and_configs_are_encrypted_on_disks_and_in_backups(
 async def test_secrets_survive_a_restart(nodes: list[LocalNode]) -> None:
     node = nodes[0]
     await node.init()
-    await node.api.control().create_secret_or_config(SecretSpec(NAME, data=HIDDEN), b"1")
+    await node.api.control().create_object(Secret(spec=SecretSpec(NAME, data=HIDDEN)), b"1")
     await node.api.control().add_secret_or_config_version(Secret, NAME, NEWER, b"2")
     await node.stop()
     node.start()
@@ -84,13 +84,13 @@ async def test_follower_forwards_changes_to_the_leader(nodes: list[LocalNode]) -
     await follower.join_as_manager(leader)
     control = follower.api.control()
     for kind, spec in ((Secret, SecretSpec(NAME, data=HIDDEN)), (Config, ConfigSpec(NAME, data=HIDDEN))):
-        item_id = await control.create_secret_or_config(spec, kind.__name__.encode())
-        assert await control.create_secret_or_config(spec, kind.__name__.encode()) == item_id
+        item_id = await control.create_object(kind(spec=spec), kind.__name__.encode())
+        assert await control.create_object(kind(spec=spec), kind.__name__.encode()) == item_id
         found = await control.get_object(kind, NAME)
         await control.update_secret_or_config(item_id, found.meta.version, replace(spec, labels={"a": "b"}, data=b""))
         newer_id = await control.add_secret_or_config_version(kind, item_id, NEWER, b"new " + kind.__name__.encode())
         listed = await control.list_objects(kind, {})
         assert [(item.id, item.revision, item.spec.labels) for item in listed] == [(newer_id, 2, {"a": "b"})]
-        await control.remove_secret_or_config(kind, NAME)
+        await control.remove_object(kind, NAME)
         with pytest.raises(NotFound, match=f"{kind.__name__.lower()} {NAME} not found"):
-            await control.remove_secret_or_config(kind, NAME)
+            await control.remove_object(kind, NAME)

@@ -40,8 +40,8 @@ def make(kind: SecretOrConfigKind, name: str = "one", data: bytes = b"data", **f
 async def create(
     world: ControlWorld, kind: SecretOrConfigKind = Secret, name: str = "one", data: bytes = b"data"
 ) -> str:
-    return await world.control.create_secret_or_config(
-        make(kind, name, data), f"make {kind.__name__} {name[:40]}".encode()
+    return await world.control.create_object(
+        kind(spec=make(kind, name, data)), f"make {kind.__name__} {name[:40]}".encode()
     )
 
 

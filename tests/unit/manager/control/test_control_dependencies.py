@@ -60,10 +60,10 @@ async def test_names_are_unique_and_repeated_requests_create_one_object(world, k
     assert await create(world, kind) == first
     noun = kind.__name__.lower()
     await refused(
-        world.control.create_secret_or_config(make(kind, "One"), b"2"), f"^{noun} One already exists$", AlreadyExists
+        world.control.create_object(kind(spec=make(kind, "One")), b"2"), f"^{noun} One already exists$", AlreadyExists
     )
     await refused(
-        world.control.create_secret_or_config(make(kind, "two"), f"make {kind.__name__} one".encode()), "already used"
+        world.control.create_object(kind(spec=make(kind, "two")), f"make {kind.__name__} one".encode()), "already used"
     )
     await refused(get(world, kind, "nosuch"), f"^{noun} nosuch not found$", NotFound)
 
@@ -80,14 +80,14 @@ async def test_API_04_empty_and_too_large_data_is_refused(
     noun = kind.__name__.lower()
     for data in (b"", b"x" * limit):
         words = f"^{noun} data must be larger than 0 and less than {limit} bytes$"
-        await refused(world.control.create_secret_or_config(make(kind, data=data), b"1"), words)
+        await refused(world.control.create_object(kind(spec=make(kind, data=data)), b"1"), words)
     await create(world, kind, data=b"x" * (limit - 1))
     await refused(world.control.add_secret_or_config_version(kind, "one", b"", b"2"), "must be larger than 0")
 
 
 @pytest.mark.parametrize("name", ["", "-a", "a-", "a b", "ä", "a/b", "a\n", "x" * 65, "."])
 async def test_API_04_invalid_names_are_refused(world: ControlWorld, name: str) -> None:
-    await refused(world.control.create_secret_or_config(make(Secret, name), b"1"), "name")
+    await refused(world.control.create_object(Secret(spec=make(Secret, name)), b"1"), "name")
 
 
 @pytest.mark.parametrize("name", ["a", "A1", "a.b-c_d", "x" * 64])
@@ -117,11 +117,11 @@ async def test_API_04_only_labels_can_be_updated(world: ControlWorld, kind: Secr
 
 async def test_too_large_labels_are_refused(world: ControlWorld) -> None:
     spec = make(Config, labels={"a": "x" * (16 << 10)})
-    await refused(world.control.create_secret_or_config(spec, b"1"), "the limit is 16KiB", ResourceExhausted)
+    await refused(world.control.create_object(Config(spec=spec), b"1"), "the limit is 16KiB", ResourceExhausted)
 
 
 async def test_unknown_template_driver_is_refused(world: ControlWorld) -> None:
-    await refused(world.control.create_secret_or_config(make(Config, templating="jinja"), b"1"), "jinja")
+    await refused(world.control.create_object(Config(spec=make(Config, templating="jinja")), b"1"), "jinja")
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -147,14 +147,12 @@ async def test_API_04_used_secrets_and_configs_cannot_be_removed(world: ControlW
     task = using([(item_id, "one", "one")]) if kind is Secret else using(configs=[(item_id, "one", "one")])
     web = await world.create("web", task=task)
     noun = kind.__name__.lower()
-    await refused(
-        world.control.remove_secret_or_config(kind, "one"), f"^{noun} 'one' is in use by the following service: web$"
-    )
+    await refused(world.control.remove_object(kind, "one"), f"^{noun} 'one' is in use by the following service: web$")
     await world.create("api", task=task)
-    await refused(world.control.remove_secret_or_config(kind, item_id), "services: web, api$")
+    await refused(world.control.remove_object(kind, item_id), "services: web, api$")
     await world.control.remove_service("api")
     await world.change_service(web, task=using())
-    await world.control.remove_secret_or_config(kind, "one")
+    await world.control.remove_object(kind, "one")
     await refused(get(world, kind, "one"), "one not found", NotFound)
 
 
@@ -167,9 +165,9 @@ async def test_secrets_and_configs_needed_for_a_rollback_cannot_be_removed(
     web = await world.change_service(await world.create("web", task=task), task=using())
     for state in UNDER_WAY:
         await set_state(world, web, state)
-        await refused(world.control.remove_secret_or_config(kind, "one"), "in use by the following service: web$")
+        await refused(world.control.remove_object(kind, "one"), "in use by the following service: web$")
     await set_state(world, web, UpdateState.COMPLETED)
-    await world.control.remove_secret_or_config(kind, "one")
+    await world.control.remove_object(kind, "one")
 
 
 async def test_secret_cannot_be_removed_until_an_update_has_replaced_its_tasks(world: ControlWorld) -> None:
@@ -177,9 +175,9 @@ async def test_secret_cannot_be_removed_until_an_update_has_replaced_its_tasks(w
     web = await world.create("web", task=using([(item_id, "one", "one")]))
     await world.add_task("1", web)
     await world.change_service(web, task=using())
-    await refused(world.control.remove_secret_or_config(Secret, "one"), "in use by the following service: web$")
+    await refused(world.control.remove_object(Secret, "one"), "in use by the following service: web$")
     await world.change(lambda tx: tx.delete(Task, "1"))
-    await world.control.remove_secret_or_config(Secret, "one")
+    await world.control.remove_object(Secret, "one")
 
 
 async def test_secret_of_a_jobs_previous_spec_can_be_removed(world: ControlWorld) -> None:
@@ -189,13 +187,13 @@ async def test_secret_of_a_jobs_previous_spec_can_be_removed(world: ControlWorld
     )
     await world.add_task("1", job)
     await world.change_service(job, task=using())
-    await world.control.remove_secret_or_config(Secret, "one")
+    await world.control.remove_object(Secret, "one")
 
 
 async def test_rollback_to_a_removed_secret_is_refused(world: ControlWorld) -> None:
     web = await world.create("web", task=using([(await create(world), "one", "one")]))
     changed = await world.change_service(web, task=using())
-    await world.control.remove_secret_or_config(Secret, "one")
+    await world.control.remove_object(Secret, "one")
     await refused(world.control.rollback_service(web.id, changed.meta.version), "secret not found: one")
 
 

@@ -24,14 +24,18 @@ def world() -> ControlWorld:
     return ControlWorld()
 
 
+async def stored(world: ControlWorld, spec: NetworkSpec, request_id: bytes) -> Network:
+    return world.store.get(Network, await world.control.create_object(Network(spec=spec), request_id))
+
+
 async def create(world: ControlWorld, name: str = "back", subnet: str = "", **fields: object) -> Network:
     subnets = (Subnet(subnet),) if subnet else ()
-    return await world.control.create_network(NetworkSpec(name, subnets=subnets, **fields), name.encode())
+    return await stored(world, NetworkSpec(name, subnets=subnets, **fields), name.encode())
 
 
 async def refused(world: ControlWorld, spec: NetworkSpec, error: type[PyswarmError], text: str) -> None:
     with pytest.raises(error, match=text):
-        await world.control.create_network(spec, b"refused")
+        await world.control.create_object(Network(spec=spec), b"refused")
 
 
 def on(*refs: str) -> TaskSpec:
@@ -53,9 +57,9 @@ async def test_repeated_requests_create_one_network(world: ControlWorld) -> None
 
 
 async def test_network_is_created_through_a_follower(cluster) -> None:
-    network = await cluster.control.create_network(NetworkSpec("back", {"a": "b"}), b"1")
-    assert network == cluster.leaders[0].world.store.network_by_name("back")
-    await cluster.control.remove_network("back")
+    network_id = await cluster.control.create_object(Network(spec=NetworkSpec("back", {"a": "b"})), b"1")
+    assert network_id == cluster.leaders[0].world.store.network_by_name("back").id
+    await cluster.control.remove_object(Network, "back")
     assert cluster.leaders[0].world.store.network_by_name("back") is None
 
 
@@ -109,7 +113,7 @@ async def test_invalid_subnet_is_refused(world: ControlWorld, subnet: Subnet, te
 async def test_network_can_have_an_ipv4_and_an_ipv6_subnet(world: ControlWorld) -> None:
     subnets = (Subnet("fd00:1::/64", gateway="fd00:1::9"), Subnet("10.0.1.0/24"))
     spec = NetworkSpec("back", ipv6=True, subnets=subnets)
-    assert (await world.control.create_network(spec, b"1")).spec == spec
+    assert (await stored(world, spec, b"1")).spec == spec
     other = NetworkSpec("front", ipv6=True, subnets=(Subnet("fd00:1::/48"),))
     await refused(world, other, InvalidArgument, "network back has fd00:1::/64")
 
@@ -180,7 +184,7 @@ async def test_encrypted_network_needs_a_node_that_supports_it(world: ControlWor
     await create(world, "open", options={ENCRYPTED: "false"})
     description = NodeDescription("n", network_features=("overlay", "wireguard"))
     await world.change(lambda tx: tx.update(replace(node, description=description)))
-    assert (await world.control.create_network(encrypted, b"1")).spec == encrypted
+    assert (await stored(world, encrypted, b"1")).spec == encrypted
 
 
 async def test_service_refers_to_networks_by_id(world: ControlWorld) -> None:
@@ -213,7 +217,7 @@ async def test_error_for_removing_a_used_network_lists_all_its_users(world: Cont
         await world.change(lambda tx, used=used: tx.create(used))
     users = "service web, container box on node w1, container db on node w1"
     with pytest.raises(FailedPrecondition, match=f"^network back is in use by {users}$"):
-        await world.control.remove_network("back")
+        await world.control.remove_object(Network, "back")
 
 
 async def test_network_cannot_be_removed_while_a_service_uses_it(world: ControlWorld) -> None:
@@ -221,16 +225,16 @@ async def test_network_cannot_be_removed_while_a_service_uses_it(world: ControlW
     await create(world, "ingress", ingress=True)
     service = await world.create("web", task=on("back"), ports=[ingress(80)])
     with pytest.raises(FailedPrecondition, match=r"^network back is in use by service web$"):
-        await world.control.remove_network("back")
+        await world.control.remove_object(Network, "back")
     with pytest.raises(FailedPrecondition, match="cannot be removed because service web depends on it"):
-        await world.control.remove_network("ingress")
+        await world.control.remove_object(Network, "ingress")
     await world.add_task("t", service)
     await world.control.remove_service("web")
-    await world.control.remove_network("back")
+    await world.control.remove_object(Network, "back")
     assert [network.spec.name for network in await world.control.list_objects(Network, {})] == ["ingress"]
     with pytest.raises(NotFound, match="not found"):
         await world.control.get_object(Network, back.id)
-    assert (await world.control.create_network(NetworkSpec("back"), b"new")).id != back.id
+    assert (await stored(world, NetworkSpec("back"), b"new")).id != back.id
 
 
 async def test_networks_are_filtered(world: ControlWorld) -> None:

@@ -34,7 +34,7 @@ PIN = VolumeCommand(VolumeAction.UPDATE, "data", labels={PLACEMENT: "pin"})
 
 @pytest.fixture(autouse=True)
 async def objects(world: ControlWorld) -> None:
-    await world.control.create_secret_or_config(SecretSpec("keys", data=b"RESTIC_PASSWORD=x"), b"keys")
+    await world.control.create_object(Secret(spec=SecretSpec("keys", data=b"RESTIC_PASSWORD=x")), b"keys")
     await world.change(lambda tx: tx.create(Volume("volume1", spec=VolumeSpec("data"))))
 
 

@@ -154,10 +154,10 @@ async def test_leader_refuses_a_malformed_spec(cluster: Cluster):
 
 
 async def test_long_error_message_is_shortened(cluster: Cluster, world: ControlWorld):
-    secret_id = await world.control.create_secret_or_config(SecretSpec("s", data=b"x"), b"1")
+    secret_id = await world.control.create_object(Secret(spec=SecretSpec("s", data=b"x")), b"1")
     container = ContainerSpec("busybox", secrets=(SecretReference(secret_id, "s", FileTarget("s")),))
     spec = ServiceSpec(task=TaskSpec(container=container))
     names = [f"service-{number}-ü" for number in range(700)]
     await world.change(lambda tx: [tx.create(Service(id=name, spec=replace(spec, name=name))) for name in names])
     with pytest.raises(InvalidArgument, match=r"in use by the following services: service-\d+-ü, .*ü and 5\d\d more$"):
-        await cluster.control.remove_secret_or_config(Secret, "s")
+        await cluster.control.remove_object(Secret, "s")

@@ -164,9 +164,9 @@ async def test_removal_deletes_all_versions_unless_one_is_used(world: ControlWor
     current = await world.control.get_service(web.id)
     await world.control.rollback_service(web.id, current.meta.version)
     for ref in ("one", old, new):
-        await refused(world.control.remove_secret_or_config(kind, ref), "in use by the following service: web")
+        await refused(world.control.remove_object(kind, ref), "in use by the following service: web")
     await world.control.remove_service("web")
-    await world.control.remove_secret_or_config(kind, old)
+    await world.control.remove_object(kind, old)
     assert (list(world.store.secrets()), list(world.store.configs())) == ([], [])
     assert await create(world, kind) != new
 

@@ -11,6 +11,7 @@ from core.model import (
     BackupTarget,
     BackupTargetSpec,
     BindOptions,
+    Config,
     ConfigReference,
     ConfigSpec,
     EndpointSpec,
@@ -24,6 +25,7 @@ from core.model import (
     MainTask,
     Mount,
     MountType,
+    Network,
     NetworkReference,
     NetworkSpec,
     PortConfig,
@@ -307,18 +309,18 @@ async def test_refusal_is_the_same_whether_or_not_the_foreign_object_exists(worl
         return found
 
     before = await refusals()
-    await world.control.create_secret_or_config(SecretSpec("blog_key", data=b"x"), request_id())
+    await world.control.create_object(Secret(spec=SecretSpec("blog_key", data=b"x")), request_id())
     added = await world.control.add_image(ImageSpec("blog/web", digest=DIGEST), "n")
     await world.control.tag_image(added.id, "latest", {})
-    network = await world.control.create_network(NetworkSpec("blog_2"), request_id())
+    network_id = await world.control.create_object(Network(spec=NetworkSpec("blog_2")), request_id())
     assert await refusals() == before
-    for ref in (network.id, network.id[:6]):
+    for ref in (network_id, network_id[:6]):
         (text,) = violations(world.store, web(networks=(NetworkReference(ref),)))
         assert "blog" not in text
 
 
 async def test_foreign_secret_cannot_be_used_by_its_id_under_an_own_name(world: ControlWorld) -> None:
-    foreign = await world.control.create_secret_or_config(SecretSpec("blog_key", data=b"x"), request_id())
+    foreign = await world.control.create_object(Secret(spec=SecretSpec("blog_key", data=b"x")), request_id())
     with pytest.raises(InvalidArgument, match="secret not found: shop_key"):
         await world.control.create_service(web(**secret("shop_key", foreign)), request_id())
 
@@ -336,7 +338,7 @@ async def test_check_of_routes_does_not_compare_foreign_secrets(world: ControlWo
 async def test_errors_do_not_name_the_services_of_others(world: ControlWorld) -> None:
     await world.control.create_service(web("marker"), request_id())
     with pytest.raises(FailedPrecondition, match=r"in use by service \(outside the team\)$"):
-        await world.control.remove_network("shop_net")
+        await world.control.remove_object(Network, "shop_net")
 
 
 @pytest.mark.parametrize(
@@ -384,7 +386,7 @@ async def test_one_off_job_keeps_the_policy_and_cannot_leave_the_team_by_its_nam
     ],
 )
 async def test_release_stays_within_its_owner(world: ControlWorld, stack: str, objects: dict) -> None:
-    await world.control.create_secret_or_config(SecretSpec("backup", data=b"old"), request_id())
+    await world.control.create_object(Secret(spec=SecretSpec("backup", data=b"old")), request_id())
     services, index = (WantedService(in_stack(web(f"{stack}_web"), stack)),), world.store.index
     with pytest.raises(PermissionDenied, match="team shop"):
         await world.control.submit_release(
@@ -407,16 +409,20 @@ async def test_release_stays_within_its_owner(world: ControlWorld, stack: str, o
     ],
 )
 async def test_other_objects_keep_the_policy(world: ControlWorld, spec) -> None:
-    calls = {NetworkSpec: world.control.create_network, ImageSpec: lambda spec, _: world.control.add_image(spec, "n")}
+    kinds = {NetworkSpec: Network, SecretSpec: Secret, ConfigSpec: Config}
+    if isinstance(spec, ImageSpec):
+        creation = world.control.add_image(spec, "n")
+    else:
+        creation = world.control.create_object(kinds[type(spec)](spec=spec), request_id())
     with pytest.raises(PermissionDenied, match="policy of team shop"):
-        await calls.get(type(spec), world.control.create_secret_or_config)(spec, request_id())
+        await creation
 
 
 async def test_labels_cannot_be_added_afterwards(world: ControlWorld) -> None:
     added = await world.control.add_image(ImageSpec("shop/web", digest=DIGEST), "n")
     with pytest.raises(PermissionDenied, match="cache-origin"):
         await world.control.tag_image(added.id, "", {"pyswarm.cache-origin": "nginx"})
-    key = world.store.secret(await world.control.create_secret_or_config(SecretSpec("shop_key", data=b"x"), b"1"))
+    key = world.store.secret(await world.control.create_object(Secret(spec=SecretSpec("shop_key", data=b"x")), b"1"))
     with pytest.raises(PermissionDenied, match="stack 'blog'"):
         await world.control.update_secret_or_config(key.id, key.meta.version, SecretSpec("shop_key", {STACK: "blog"}))
 
@@ -461,7 +467,7 @@ async def test_settings_cannot_name_the_objects_of_a_team(world: ControlWorld) -
 async def test_after_a_stricter_policy_a_service_can_only_be_corrected_or_scaled_down(world: ControlWorld) -> None:
     control = world.control
     await put_team(world, replace(SHOP, allow=("cap:SYS_ADMIN",)))
-    key = await control.create_secret_or_config(SecretSpec("shop_key", data=b"x"), request_id())
+    key = await control.create_object(Secret(spec=SecretSpec("shop_key", data=b"x")), request_id())
     service = await control.create_service(
         web(replicas=3, cap_add=("SYS_ADMIN",), **secret("shop_key", key), **volume()), b"1"
     )

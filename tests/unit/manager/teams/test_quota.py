@@ -6,8 +6,10 @@ import pytest
 from core.errors import PermissionDenied
 from core.model import (
     Blob,
+    Config,
     ConfigSpec,
     ImageSpec,
+    Network,
     NetworkSpec,
     Quota,
     ReleaseOptions,
@@ -80,13 +82,13 @@ async def test_only_a_change_that_raises_usage_above_the_quota_is_refused() -> N
 async def test_objects_and_images_count() -> None:
     world = await new_world(team(quota=Quota(objects=2, image_bytes=100)))
     control = world.control
-    await control.create_secret_or_config(SecretSpec("shop_key", data=b"1"), request_id())
+    await control.create_object(Secret(spec=SecretSpec("shop_key", data=b"1")), request_id())
     await control.add_secret_or_config_version(Secret, "shop_key", b"2", request_id())
     for name in ("shop/a", "shop/b"):  # they share their blob
         await control.add_image(ImageSpec(name, digest="sha256:1", blobs=(Blob("sha256:1", 60),)), "n")
     for call in (
-        lambda: control.create_secret_or_config(ConfigSpec("shop_conf", data=b"1"), request_id()),
-        lambda: control.create_network(NetworkSpec("shop_2"), request_id()),
+        lambda: control.create_object(Config(spec=ConfigSpec("shop_conf", data=b"1")), request_id()),
+        lambda: control.create_object(Network(spec=NetworkSpec("shop_2")), request_id()),
         lambda: control.create_service(web(), request_id()),
         lambda: control.add_image(ImageSpec("shop/a", digest="sha256:2", blobs=(Blob("sha256:2", 41),)), "n"),
     ):

@@ -124,7 +124,7 @@ class NodeDescription:
     version: str = ""
     """The node's version of pyswarm; empty before 0.3.0."""
     volume_features: tuple[str, ...] = ()
-    """What the node can do with volumes (see `core.settings.volumes.HOMES`)."""
+    """The node's programs for copies of volumes (see `core.settings.volumes.RSYNC`)."""
     host_routes: tuple[str, ...] = ()
     """Other subnets to which the node's host has routes. The cluster's networks avoid them if they can."""
     daemon_errors: tuple[str, ...] = ()

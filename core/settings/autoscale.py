@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from core.clock import SECOND
 from core.errors import InvalidArgument
-from core.levels import LEVEL_0_3
 from core.settings.label_families import Family, InvalidLabel, duration, invalid, setting
 from core.units import format_size, parse_size
 
@@ -152,7 +151,6 @@ FAMILY = Family(
     "autoscale",
     LABEL,
     Autoscale,
-    LEVEL_0_3,
     missing=("it needs a range of replicas", f"{LABEL}=2-10"),
     examples=("--autoscale 2-10 --autoscale-cpu 0.5", "{replicas: 2-10, cpu: 0.5}"),
     removal="Remove the autoscaling, and keep the number of replicas.",

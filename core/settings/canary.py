@@ -7,7 +7,6 @@ from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from core.errors import InvalidArgument
-from core.levels import LEVEL_0_3
 from core.settings.label_families import Family, duration, invalid, quoted, setting
 
 if TYPE_CHECKING:  # commands start faster without the model
@@ -81,7 +80,6 @@ FAMILY: Family[Canary] = _CanaryFamily(
     "canary",
     PREFIX,
     Canary,
-    since=LEVEL_0_3,
     missing=("a canary needs steps: give the new tasks' shares in percent, such as 10,50", ""),
     examples=("", "{steps: [10, 50], interval: 2m, max_errors: 1%}"),
     removal="Remove the canary settings, so that updates are rolling updates.",

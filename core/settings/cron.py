@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 
 from core.clock import SECOND
 from core.errors import InvalidArgument
-from core.levels import LEVEL_0_3
 from core.settings.label_families import Family, InvalidLabel, boolean, duration, invalid, setting
 
 if TYPE_CHECKING:
@@ -82,7 +81,6 @@ FAMILY = Family(
     "cron",
     CRON,
     Cron,
-    since=LEVEL_0_3,
     missing=("it needs a schedule", f"{CRON}='30 2 * * *'"),
     examples=('--cron "30 2 * * *"', '{schedule: "30 2 * * *", timezone: Europe/Berlin}'),
     removal="Remove the schedule. The job then runs once, now.",

@@ -75,18 +75,15 @@ class Family(Generic[D]):
         name: str,
         prefix: str,
         table: type[D],
-        since: int,
         missing: tuple[str, str] | None = None,
         examples: tuple[str, str] = ("", ""),
         removal: str = "",
     ) -> None:
-        """`since` is the first feature level (core.levels) that knows the labels.
+        """If the first setting is required, `missing` has the problem and an example for `InvalidLabel`.
 
-        If the first setting is required, `missing` has the problem and an example for `InvalidLabel`.
         `examples` show the flags and the value of the compose key. `removal` is the help of the flag `--no-NAME`.
         """
         self.name, self.key, self.prefix, self.removal = name, f"x-{name}", prefix, removal
-        self.since = since
         self.flag_example, self.key_example = examples
         self._table, self._missing = table, missing
         self._fields: dict[str, Setting] = {item.name: item.metadata["setting"] for item in fields(table)}
@@ -107,7 +104,7 @@ class Family(Generic[D]):
         return self._table(**{self._names[label]: value for label, value in values.items()}) if values else None
 
     def valid(self, labels: Mapping[str, str]) -> D | None:
-        """Return the settings, or None if they are absent or wrong. Earlier versions stored any label."""
+        """Return the settings, or None if they are absent or wrong. A stored label can be wrong."""
         if not self._names.keys().isdisjoint(labels):
             with suppress(InvalidArgument):
                 return self.read(labels)

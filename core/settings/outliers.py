@@ -2,7 +2,6 @@
 
 from dataclasses import dataclass
 
-from core.levels import LEVEL_0_6
 from core.settings.label_families import Family, boolean, setting
 
 LABEL = "pyswarm.avoid-outliers"
@@ -19,4 +18,4 @@ class OutlierSettings:
     )
 
 
-FAMILY = Family("outliers", LABEL, OutlierSettings, since=LEVEL_0_6)
+FAMILY = Family("outliers", LABEL, OutlierSettings)

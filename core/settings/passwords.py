@@ -1,10 +1,8 @@
-"""The passwords of routes: the htpasswd lines in their secrets, and the form in which routers get such routes."""
+"""The passwords of routes: the htpasswd lines in their secrets."""
 
 import re
-from dataclasses import replace
 
 from core.errors import InvalidArgument
-from core.model.routes import Route
 
 MAX_USERS = 50
 """HAProxy computes each hash once when it loads its configuration."""
@@ -14,7 +12,6 @@ _USER = re.compile(r"[A-Za-z0-9_.@+-]{1,64}")
 _BCRYPT = re.compile(r"\$2[aby]\$(0[4-9]|[12][0-9]|3[01])\$[./A-Za-z0-9]{53}")
 _SHA = re.compile(r"\$[56]\$(?:rounds=([1-9][0-9]{3,8})\$)?[./A-Za-z0-9]{1,16}\$(?:[./A-Za-z0-9]{43}){1,2}")
 _ADVICE = "make each line with `htpasswd -nB USER`, or take the hash from `openssl passwd -6`"
-_MARK = "password:"
 
 
 def parse_users(text: str) -> dict[str, str]:
@@ -42,17 +39,3 @@ def parse_users(text: str) -> dict[str, str]:
     if not 0 < len(users) <= MAX_USERS:
         raise InvalidArgument(f"it must have 1 to {MAX_USERS} users, not {len(users)}: {_ADVICE}")
     return users
-
-
-def closed_for_earlier_routers(route: Route) -> Route:
-    """Return the route as the leader sends it.
-
-    Routers of version 0.3.0 ignore a password. But they refuse all clients if an allow-list has no valid network.
-    """
-    return replace(route, allow=tuple(_MARK + item for item in route.allow or ("",))) if route.password else route
-
-
-def as_configured(route: Route) -> Route:
-    """Return the route that `closed_for_earlier_routers` was given."""
-    allow = (item.removeprefix(_MARK) for item in route.allow if item != _MARK)
-    return replace(route, allow=tuple(allow)) if route.password else route

@@ -1,6 +1,6 @@
 """The labels with which a service asks for nodes that have the sources of its bind mounts.
 
-They are labels of the service, not fields of its tasks. So they restart no task, and earlier versions ignore them.
+They are labels of the service, not fields of its tasks. So they restart no task.
 """
 
 from collections.abc import Collection, Mapping
@@ -13,8 +13,6 @@ PREFIX = "pyswarm.path."
 """The rest of the label's key is the source of a bind mount."""
 SHARED = "pyswarm.shared-paths"
 """A label with the targets of bind mounts whose sources have the same data on all nodes that have them."""
-PATHS = "paths"
-"""A value of `NodeDescription.volume_features`: the node checks and reports paths."""
 MAX_PATHS = 1_000
 """The maximum number of paths that the nodes check."""
 PLACEHOLDERS = frozenset({".gitkeep", ".gitignore", ".keep", ".empty", ".DS_Store", "lost+found"})

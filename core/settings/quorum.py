@@ -2,7 +2,6 @@
 
 from dataclasses import dataclass
 
-from core.levels import LEVEL_0_5
 from core.settings.label_families import Family, invalid, setting
 
 LABEL = "pyswarm.quorum"
@@ -21,4 +20,4 @@ class Quorum:
     size: int = setting(LABEL, _size, "number", "The tasks replicate their data, and this many must stay healthy.")
 
 
-FAMILY = Family("quorum", LABEL, Quorum, since=LEVEL_0_5)
+FAMILY = Family("quorum", LABEL, Quorum)

@@ -10,7 +10,6 @@ from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
 from core import model
 from core.clock import SECOND
 from core.errors import InvalidArgument
-from core.levels import LEVEL_0_4
 from core.settings.label_families import Family, quoted, setting
 from core.units import parse_duration
 
@@ -58,7 +57,7 @@ class Settings:
     # fmt: on
 
 
-FAMILY = Family("ready", LABEL, Settings, since=LEVEL_0_4)
+FAMILY = Family("ready", LABEL, Settings)
 
 
 def valid_settings(labels: Mapping[str, str]) -> Settings:

@@ -16,7 +16,6 @@ from typing import Any
 from core import model
 from core.clock import SECOND
 from core.errors import InvalidArgument
-from core.levels import LEVEL_0_3, LEVEL_0_4, LEVEL_0_5, LEVEL_0_6, LEVEL_0_7
 from core.model.routes import DEFAULT_HOLD, Route
 from core.settings.label_families import Setting, boolean, duration, invalid, label_text, quoted
 from core.settings.route_responses import parse_headers
@@ -91,24 +90,8 @@ def routes_of(labels: Mapping[str, str], unchecked: Collection[str] = ()) -> tup
 
 
 def valid_routes(labels: Mapping[str, str]) -> tuple[Route, ...]:
-    """Return the well-formed routes in the labels of a stored service. Earlier versions have stored any label."""
+    """Return the well-formed routes in the labels of a stored service. It can have others."""
     return tuple(route for _, _, route in _valid(labels))
-
-
-def level_for(route: Route) -> int:
-    """Return the first feature level that knows all settings of the route."""
-    if route.hold != DEFAULT_HOLD or route.rate:
-        return LEVEL_0_7
-    if route.strip or route.headers or route.compress or route.page:
-        return LEVEL_0_6
-    if route.check:
-        return LEVEL_0_5
-    return LEVEL_0_4 if route.protocol == HTTPS or route.idempotent or route.password else LEVEL_0_3
-
-
-def described(route: Route) -> str:
-    """Return "a route", with its settings if they need more than the first level with routes."""
-    return "a route" if level_for(route) == LEVEL_0_3 else f"a route with {settings_of(route)}"
 
 
 def route_fields(labels: Mapping[str, str]) -> dict[str, dict[str, str]]:

@@ -16,7 +16,7 @@ from core.settings.sidecars import Sidecar, valid_sidecar
 
 
 class ServiceSettings:
-    """Wrong labels count as absent, because earlier versions stored any label."""
+    """Wrong labels count as absent, because a stored service can have labels that were never checked."""
 
     def __init__(self, labels: Mapping[str, str], has_replicas: bool) -> None:
         self._labels, self._has_replicas = labels, has_replicas

@@ -5,7 +5,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from core.errors import InvalidArgument
-from core.levels import LEVEL_0_3
 from core.settings.label_families import Family, quoted, setting
 from core.settings.labels import STACK
 
@@ -57,7 +56,6 @@ FAMILY: Family[Sidecar] = _SidecarFamily(
     "sidecar-of",
     "pyswarm.sidecar",
     Sidecar,
-    LEVEL_0_3,
     missing=(f"only a sidecar can share something: name its main service in {SIDECAR_OF}", ""),
     examples=("--sidecar-of web", "{service: web, shares: [network, volumes]}"),
 )

@@ -3,7 +3,6 @@
 from dataclasses import dataclass
 
 from core.clock import SECOND
-from core.levels import LEVEL_0_5
 from core.settings.label_families import Family, boolean, duration, setting
 
 PREFIX = "pyswarm.update."
@@ -35,4 +34,4 @@ class Updates:
     # fmt: on
 
 
-FAMILY = Family("update", PREFIX, Updates, since=LEVEL_0_5)
+FAMILY = Family("update", PREFIX, Updates)

@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from core import model
 from core.clock import SECOND
 from core.errors import InvalidArgument
-from core.levels import LEVEL_0_3
 from core.settings.label_families import Family, boolean, setting
 from core.units import parse_duration
 
@@ -39,10 +38,8 @@ FROM_IMAGE = PREFIX + "from-image"
 MOVE_ON_DRAIN = "pyswarm.move-volumes"
 """If a drained node has this label with the value `true`, all its volumes move to other nodes."""
 
-HOMES, RSYNC, RESTIC, BACKUP_CHECKS = "homes", "rsync", "restic", "backup-checks"
-"""The values of `NodeDescription.volume_features`. A node with HOMES reports its volumes and follows orders."""
-PARTNERS = "partners"
-"""The feature of a node that copies several volumes in one pause, and replaces their standby copies together."""
+RSYNC, RESTIC = "rsync", "restic"
+"""The values of `NodeDescription.volume_features`: the programs that a node has."""
 
 TEAMS_MIN_KEEP = "7d"
 """The minimum retention of teams' volumes on a backup target that sets none."""
@@ -337,12 +334,12 @@ class _VolumeFamily(Family[Settings]):
             raise InvalidArgument(f"invalid volume label {label}={text!r}: {error.message}") from None
 
 
-FAMILY: Family[Settings] = _VolumeFamily("volume", PREFIX, Settings, LEVEL_0_3)
+FAMILY: Family[Settings] = _VolumeFamily("volume", PREFIX, Settings)
 check_labels = FAMILY.read
 
 
 def settings_of(labels: Mapping[str, str]) -> Settings:
-    """Return the settings. Invalid labels are skipped, because earlier versions stored labels without a check."""
+    """Return the settings. Invalid labels are skipped, because stored labels can be unchecked."""
     return _valid_settings(tuple(own_labels(labels).items()))
 
 

@@ -4,7 +4,6 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from core.clock import MILLISECOND
-from core.levels import LEVEL_0_7
 from core.settings.label_families import Family, boolean, setting
 
 if TYPE_CHECKING:
@@ -27,7 +26,7 @@ class ZoneSettings:
     )
 
 
-FAMILY = Family("zones", PREFER_ZONE, ZoneSettings, since=LEVEL_0_7)
+FAMILY = Family("zones", PREFER_ZONE, ZoneSettings)
 
 
 def zone_of(node: "Node") -> str:

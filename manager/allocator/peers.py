@@ -4,7 +4,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from itertools import islice
 
-from core.levels import LEVEL_0_5
 from core.model import Peers, ReadyState, Task, TaskState
 from core.settings.ready import MAX_OPEN_PORTS, Speaks
 from core.settings.releases import State
@@ -23,7 +22,6 @@ from manager.rules.tasks import (
 from manager.rules.update_order import depends_on_connections
 from manager.rules.waits import may_still_run
 from manager.state.store import View, slot_of
-from manager.state.store.level import level_of
 
 _MAX_OTHERS = 100
 """The number of tasks of other slots that are read, so that the time for a task does not grow with the service."""
@@ -45,20 +43,16 @@ def peers_of(view: View, task: Task) -> Peers | None:
     reachable = [other for other in running if other.addresses and counts_as_running(view, other)]
     staying = [other for other in reachable if is_wanted(other) and other.id != task.replaces]
     reachable = staying or reachable
+    service = view.service(task.service_id)
+    has_run = any(other.status.started_at for other in same) and not _is_new_version(view, task)
     peers = Peers(
         listen=any(check.state is ReadyState.READY or ports.intersection(check.open_ports) for check in checks),
         address=reachable[0].addresses[0].address.partition("/")[0] if reachable else "",
-        has_run=any(other.status.started_at for other in same) and not _is_new_version(view, task),
-    )
-    if level_of(view) < LEVEL_0_5:
-        return peers
-    service = view.service(task.service_id)
-    peers = replace(
-        peers,
+        has_run=has_run,
         keeps_running=bool(staying) and not _follows_crash(view, task),
         protocols=_known_protocols(staying, same),
         is_probed=any(map(_may_probe, same)),
-        udp_ports=_udp_ports(running if peers.has_run else others),
+        udp_ports=_udp_ports(running if has_run else others),
         watches_connections=service is not None and depends_on_connections(view, service),
     )
     if ports:

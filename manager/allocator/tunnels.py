@@ -18,7 +18,7 @@ _RANGE = IPv4Network(ADDRESSES)
 def check_report(view: View, node_id: str, report: TunnelReport) -> None:
     """Raise InvalidArgument if the node cannot have the keys in `report`."""
     if len(report.key) != KEY_SIZE or len(report.next_key) not in (0, KEY_SIZE) or report.key == report.next_key:
-        raise InvalidArgument("the node's WireGuard key is invalid: update pyswarm on the node")
+        raise InvalidArgument("the node's WireGuard key is invalid: run `pyswarm leave` here, and join again")
     if _is_foreign(view, node_id, report):
         raise InvalidArgument("another node has the same WireGuard key: run `pyswarm leave` here, and join again")
 

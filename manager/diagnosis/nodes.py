@@ -263,7 +263,7 @@ def _reported(view: View, service: Service, live: Sequence[Task]) -> Iterator[Fi
 
 
 def _reports_of(node: Node) -> Iterator[NodeReport]:
-    """Yield the node's reports, also those without a code. Earlier versions send only texts."""
+    """Yield the node's reports, and a report for each problem that has only a text."""
     description = node.description or NodeDescription()
     coded = {report.message for report in description.reports}
     yield from description.reports

@@ -5,7 +5,6 @@ from collections.abc import Sequence
 from core.clock import SECOND
 from core.docker.images import RATE_LIMITED, is_cluster_image, lookup_error_code
 from core.model import (
-    Node,
     NodeDescription,
     NodeState,
     PortError,
@@ -26,14 +25,13 @@ from core.units import format_duration, format_size
 from core.words import pluralize
 from manager.diagnosis.shares import CHECK_THE_SERVER
 from manager.finding import Remedy
-from manager.rules.ingress_network import ingress_bindings
+from manager.rules.ingress_network import NO_OVERLAY, ingress_bindings
 from manager.rules.pressure import named
 from manager.rules.tasks import host_of, is_dirty, is_interrupted_server, was_rejected_by_manager
 from manager.rules.teams import team_of
 from manager.scheduler.failures import FAILURE_WINDOW
 from manager.scheduler.requirements import OVERLAY
 from manager.state.store import View
-from manager.state.version_skew import unsupported_ports
 
 _FAILURES = {
     TaskState.COMPLETE: "ended with exit code 0",
@@ -57,7 +55,6 @@ _ANOTHER_NODE = (
     "connect clients to another node, or see why the kernel of {host} does not forward ports: "
     "pyswarm node inspect --pretty {host}"
 )
-_UPDATE = "update pyswarm on {host}"
 _MISSING_IMAGE = "cannot be pulled"
 _NO_CONNECTION = ("dial tcp", "Client.Timeout exceeded", "TLS handshake timeout")
 """Parts of the engine's error messages if it cannot connect to an image's registry."""
@@ -240,14 +237,11 @@ def unserved_ports(view: View, service: Service) -> dict[str, str]:
         if errors and node.status.state is not NodeState.DOWN:
             host = node.description.hostname if node.description else node.id
             messages = "; ".join(error.message for error in errors)
-            found[node.id] = f"{messages}: {_advice_for_ports(node, errors).format(host=host)}"
+            found[node.id] = f"{messages}: {_advice_for_ports(errors).format(host=host)}"
     return found
 
 
-def _advice_for_ports(node: Node, errors: Sequence[PortError]) -> str:
-    bindings = {error.binding for error in errors}
-    if node.description and len(unsupported_ports(node.description.level, bindings)) == len(bindings):
-        return _UPDATE
+def _advice_for_ports(errors: Sequence[PortError]) -> str:
     return _ANOTHER_NODE if all(error.protocol is Protocol.SCTP for error in errors) else _ANOTHER_PORT
 
 
@@ -271,7 +265,7 @@ def missing_networks(view: View, service: Service) -> dict[str, str]:
     for node in view.nodes() if _ingress_of(view, service) else ():
         description = node.description or NodeDescription()
         if OVERLAY not in description.network_features and node.status.state is not NodeState.DOWN:
-            problem = "; ".join(description.network_problems) or _UPDATE.format(host=description.hostname or node.id)
+            problem = "; ".join(description.network_problems) or NO_OVERLAY
             reason = f"tasks do not see the addresses of clients that connect to this node: {problem}"
             found[node.id] = "; ".join(filter(None, (found.get(node.id), reason)))
     return found

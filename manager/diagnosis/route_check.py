@@ -5,12 +5,11 @@ from dataclasses import replace
 from functools import cache, cached_property
 
 from core.errors import InvalidArgument
-from core.levels import LEVEL_0_3, LEVEL_0_4, LEVEL_0_5, LEVEL_0_6
 from core.model import NodeState, Service, ServiceMode, Task, TaskState
 from core.model.router_messages import RouteServer
 from core.model.routes import Route
 from core.model.traffic import RouteStatus, RoutingStatus
-from core.settings.routes import HTTPS, OFF, ROUTER_NAME, hold_text, routes_of, tls_of
+from core.settings.routes import OFF, ROUTER_NAME, hold_text, routes_of, tls_of
 from core.settings.service import settings_of
 from core.words import pluralize
 from manager.diagnosis.nodes import unserved_router_ports
@@ -37,7 +36,7 @@ from manager.routing.maintenance import maintenance_of
 from manager.routing.passwords import password_lines
 from manager.routing.router_keeper import MAKING_IMAGE, failed_upgrade, problem_of
 from manager.routing.servers import ServiceServers
-from manager.routing.settings import outdated_routers, router_of, router_service
+from manager.routing.settings import router_of, router_service
 from manager.routing.traffic import LONGEST_LATEST
 from manager.rules.conditions import RUNS, condition_of
 from manager.rules.nodes import hostname_of
@@ -45,7 +44,6 @@ from manager.rules.stopped import is_stopped
 from manager.rules.tasks import is_dirty, is_live, replicas_of
 from manager.rules.teams import team_of
 from manager.state.store import View
-from manager.state.store.level import level_of
 
 
 def url_of(view: View, route: Route) -> str:
@@ -96,14 +94,11 @@ class RouteCheck:
         without_servers = cache(lambda hold: _without_servers(view, service, hold, self._now))
         for route in routes:
             url = url_of(view, route)
-            if level_of(view) < LEVEL_0_3:
-                found = [_not_in_effect(service)]
-            elif route not in served:
+            if route not in served:
                 found = [self._taken(service, route, url)]
             else:
                 found = [*self._router_for(service), *self._ack_errors(service, route), *self._certificates(route)]
-                found += (*self._ignored_settings(route, url), *self._password(route, url))
-                found += self._ignored_since_0_6(route, url)
+                found += self._password(route, url)
                 found += self._maintenance(service)
                 if own := [(task, server) for task, server in servers if server.port_for(route)]:
                     found += self._of_servers(service, route, url, own, tuple(found))
@@ -125,36 +120,6 @@ class RouteCheck:
     def _router(self) -> list[Finding]:
         return list(of_router(self._view, self._now))
 
-    @cached_property
-    def _outdated(self) -> str:
-        return outdated_routers(self._view, LEVEL_0_4)
-
-    def _ignored_settings(self, route: Route, url: str) -> Iterator[Finding]:
-        if nodes := self._outdated:
-            cause = f"the router on {nodes} belongs to an earlier version of pyswarm"
-            remedy = f"update pyswarm on {nodes}"
-            if route.protocol == HTTPS:
-                yield Finding(Code.ROUTER, Severity.ERROR, f"{cause}, which sends plain HTTP for {url}", remedy)
-            if route.password:
-                message = f"{cause}, which checks no password, and so refuses all requests to {url}"
-                yield Finding(Code.ROUTER, Severity.ERROR, message, remedy)
-            if router_of(self._view).spec.access_log:
-                yield Finding(Code.ROUTER, Severity.WARNING, f"{cause}, which writes no access log", remedy)
-
-    def _ignored_since_0_6(self, route: Route, url: str) -> Iterator[Finding]:
-        if nodes := self._before_0_6:
-            cause = f"the router on {nodes} belongs to an earlier version of pyswarm"
-            remedy = f"update pyswarm on {nodes}"
-            if route.strip or route.headers or route.compress or route.page:
-                message = f"{cause}, which ignores strip, headers, compress and page for {url}"
-                yield Finding(Code.ROUTER, Severity.ERROR if route.strip else Severity.WARNING, message, remedy)
-            if router_of(self._view).spec.proxy_protocol_from:
-                yield Finding(Code.ROUTER, Severity.ERROR, f"{cause}, which refuses the PROXY protocol", remedy)
-
-    @cached_property
-    def _before_0_6(self) -> str:
-        return outdated_routers(self._view, LEVEL_0_6)
-
     def _maintenance(self, service: Service) -> Iterator[Finding]:
         maintenance = maintenance_of(self._view, service)
         if maintenance is None:
@@ -162,8 +127,6 @@ class RouteCheck:
         age = roughly(self._now - maintenance.started_at)
         clients = f"clients outside {', '.join(maintenance.allow)}" if maintenance.allow else "all clients"
         message = f"stack {maintenance.stack} has been in maintenance for {age} ({maintenance.by}): {clients} get 503"
-        if nodes := outdated_routers(self._view, LEVEL_0_5):
-            message += f", except at the router on {nodes}, which belongs to an earlier version of pyswarm"
         command = f"pyswarm maintenance off {maintenance.stack}"
         yield Finding(Code.MAINTENANCE, Severity.WARNING, message, "to end it", command=command)
 
@@ -273,11 +236,6 @@ def _malformed(service: Service) -> Iterator[Finding]:
         yield Finding(
             Code.ROUTE_LABELS, Severity.WARNING, f"a route is ignored: {error.message}", remedy, command=command
         )
-
-
-def _not_in_effect(service: Service) -> Finding:
-    message = f"the routes of {service.spec.name} have no effect, because a manager runs an earlier version"
-    return Finding(Code.ROUTE_LABELS, Severity.WARNING, message, "update pyswarm on all managers")
 
 
 def _without_servers(view: View, service: Service, hold: int, now: int) -> Finding:

@@ -4,20 +4,18 @@ from collections.abc import Iterator
 from dataclasses import replace
 from posixpath import normpath
 
-from core.levels import LEVEL_0_6
 from core.model import MountType, Service, ServiceSpec, Task
 from core.settings.hazards import HazardCode, on_unnamed_volume
 from core.settings.service import settings_of
 from manager.hazards.departures import reasons_to_leave
 from manager.hazards.proposal import Hazard, Proposal, promotions, service_changes, services_named
 from manager.hazards.services import mount_targets, restarted_services, running_tasks
-from manager.rules.nodes import hostname_of, level_of_node
+from manager.rules.nodes import hostname_of
 from manager.rules.sidecars import is_sidecar, tasks_beside
 from manager.rules.tasks import replicas_of, satisfies
 from manager.rules.unnamed import UnnamedData, is_hidden_by, passes_to, used_data_of
 from manager.rules.update_order import starts_first
 from manager.state.store import View
-from manager.state.store.level import level_of
 
 
 def left_by_services(view: View, proposal: Proposal) -> Iterator[Hazard]:
@@ -59,7 +57,7 @@ def _deleted_by_stop(view: View, service: Service) -> Iterator[Hazard]:
     """Yield a refusal if the service's tasks would lose data, which `stop` promises to keep."""
     paths: set[str] = set()
     for task in running_tasks(view, service):
-        if not _keeps_data(view, task) and task.job_iteration is None:
+        if not _keeps_data(task) and task.job_iteration is None:
             declared = task.status.container.image_volumes if task.status.container else ()
             paths |= set(map(normpath, declared)) - mount_targets(service)
             volumes = (mount for mount in task.spec.container.mounts if mount.type is MountType.VOLUME)
@@ -108,7 +106,7 @@ def _left(data: UnnamedData, cause: str) -> Hazard:
 
 
 def _deleted_with(view: View, service: Service, new_spec: ServiceSpec) -> Iterator[Hazard]:
-    tasks = [task for task in running_tasks(view, service) if not _keeps_data(view, task)]
+    tasks = [task for task in running_tasks(view, service) if not _keeps_data(task)]
     if not tasks or is_sidecar(service):  # a sidecar may have the volumes of its main task
         return
     name = service.spec.name
@@ -125,7 +123,6 @@ def _deleted_with(view: View, service: Service, new_spec: ServiceSpec) -> Iterat
         )
 
 
-def _keeps_data(view: View, task: Task) -> bool:
+def _keeps_data(task: Task) -> bool:
     """Return whether the task's node keeps and reports the data of its unnamed volumes."""
-    level = level_of_node(view.node(task.node_id))
-    return min(level, level_of(view)) >= LEVEL_0_6 and settings_of(task.spec).has_safe_defaults
+    return settings_of(task.spec).has_safe_defaults

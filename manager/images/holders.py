@@ -6,7 +6,6 @@ from itertools import islice
 
 from core.clock import SECOND
 from core.docker.image_cache import is_replaceable
-from core.levels import LEVEL_0_3
 from core.model import Availability, Image, ImageHolder, ImageSpec, Node, NodeState, Role
 from manager.images.cache import is_private
 from manager.state.store import PENDING, View
@@ -23,17 +22,17 @@ _SLOWEST_RATE = 2_000_000
 """In bytes per second."""
 
 
-def supports_images(node: Node | None) -> bool:
-    return node is not None and node.description is not None and node.description.level >= LEVEL_0_3
+def has_connected(node: Node) -> bool:
+    return node.description is not None
 
 
 def is_up(node: Node | None) -> bool:
     """Return whether the node's copies count. A node that has not yet connected to a new leader is probably up."""
-    return node is not None and supports_images(node) and node.status.state is not NodeState.DOWN
+    return node is not None and has_connected(node) and node.status.state is not NodeState.DOWN
 
 
 def is_candidate(node: Node) -> bool:
-    return supports_images(node) and node.status.state is NodeState.READY
+    return has_connected(node) and node.status.state is NodeState.READY
 
 
 def copies_of(view: View, image: Image) -> list[ImageHolder]:
@@ -82,7 +81,7 @@ def lacking_holders(view: View, image: Image, now: int) -> int:
 
 def wanted_copies(view: View, image: Image) -> int:
     """Return how many copies the image should have. Nodes that are down count, so their copies are missed."""
-    return max(1, len(list(islice(filter(supports_images, _possible_holders(view, image)), COPIES))))
+    return max(1, len(list(islice(filter(has_connected, _possible_holders(view, image)), COPIES))))
 
 
 def first_copies(view: View) -> int:

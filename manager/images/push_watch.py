@@ -8,7 +8,7 @@ STUCK = 5.0
 SILENCE = 120.0
 """A push fails if each holder has told the same number of bytes for this many seconds."""
 _COPY_TIMES = 2
-"""A holder that does not tell its bytes, as up to version 0.6.0, counts as working for this many copy times."""
+"""A holder that does not respond to the question for its bytes counts as working for this many copy times."""
 
 
 class _Count(NamedTuple):

@@ -4,7 +4,6 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from core.errors import FailedPrecondition
-from core.levels import LEVEL_0_7
 from core.model import Cluster, Node
 from core.model.tunnels import Conversion, ConversionStage
 from core.settings.network_options import ENCRYPTED
@@ -13,7 +12,6 @@ from manager.networks.network_state import FEATURE
 from manager.rules.encryption import conversion_stage, encryption_problem, is_convertible
 from manager.rules.nodes import hostname_of
 from manager.state.store import Transaction, View
-from manager.state.store.level import level_of
 
 _LONGEST_ERROR = 2000
 """In bytes."""
@@ -56,9 +54,6 @@ def _switch(tx: Transaction, cluster: Cluster) -> None:
 
 
 def _obstacles(view: View) -> Iterator[str]:
-    if level_of(view) < LEVEL_0_7:
-        yield "all managers need pyswarm 0.7 or later: run `pyswarm node upgrade`"
-        return
     for node in sorted(view.nodes(), key=hostname_of):
         if reason := _obstacle_of(node):
             yield f"{hostname_of(node)}: {reason}"
@@ -67,8 +62,6 @@ def _obstacles(view: View) -> Iterator[str]:
 def _obstacle_of(node: Node) -> str:
     if node.description is None or FEATURE not in node.description.network_features:
         return ""  # it has no networks
-    if node.description.level < LEVEL_0_7:
-        return "it needs pyswarm 0.7 or later: run `pyswarm node upgrade`"
     return encryption_problem(node)
 
 

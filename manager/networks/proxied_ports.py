@@ -1,17 +1,14 @@
 """Checks the label with which a service requests the PROXY protocol."""
 
-from core.errors import FailedPrecondition, InvalidArgument
-from core.levels import LEVEL_UDP
+from core.errors import InvalidArgument
 from core.model import Protocol, PublishMode, Service, ServiceSpec
 from core.settings.proxy_protocol import LABEL, proxy_versions
-from manager.state.store import View
 
 
-def check_proxied_ports(view: View, spec: ServiceSpec, current: Service | None = None) -> None:
+def check_proxied_ports(spec: ServiceSpec, current: Service | None = None) -> None:
     """Check the label in `spec`. `current` is the service before its update.
 
-    Raise InvalidArgument if the label is malformed, or names a port that is not a TCP port in mode ingress. Raise
-    FailedPrecondition if the label changes while a node's pyswarm is too old to send PROXY headers.
+    Raise InvalidArgument if the label is malformed, or names a port that is not a TCP port in mode ingress.
     """
     versions = proxy_versions(spec.labels)
     if not versions:
@@ -31,15 +28,3 @@ def check_proxied_ports(view: View, spec: ServiceSpec, current: Service | None =
                 f"label {LABEL}: the service does not publish TCP port {number} in mode ingress: "
                 "publish the port, or remove it from the label"
             )
-    if current and current.spec.labels.get(LABEL) == spec.labels[LABEL]:
-        return
-    outdated = [
-        node.description.hostname or node.id
-        for node in view.nodes()
-        if node.description is not None and node.description.level < LEVEL_UDP
-    ]
-    if outdated:
-        raise FailedPrecondition(
-            f"label {LABEL} needs a newer version of pyswarm on every node: "
-            f"update pyswarm on {', '.join(sorted(outdated))}, or leave this label out"
-        )

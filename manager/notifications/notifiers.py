@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 
 from core.errors import InvalidArgument, ResourceExhausted
-from core.levels import LEVEL_0_5
 from core.model import Alert, Notification, Notifier, NotifierSpec, Team
 from core.settings.volumes import is_name
 from core.text import has_control_characters
@@ -15,7 +14,6 @@ from manager.finding import Code, Finding, Severity, Subject, SubjectKind
 from manager.notifications import texts
 from manager.notifications.causes import Problem
 from manager.state.store import Transaction, View
-from manager.state.store.level import level_of
 
 MOST_NOTIFIERS = 20
 MOST_ALERTS = 500
@@ -36,8 +34,6 @@ def check_new(view: View, spec: NotifierSpec) -> None:
         raise InvalidArgument(f"invalid URL: write it like ntfys://HOST/TOPIC, in at most {_LONGEST_URL} characters")
     if spec.is_heartbeat and not spec.url.lower().startswith(("http://", "https://")):
         raise InvalidArgument("the URL of a heartbeat must begin with https:// or http://")
-    if spec.team and level_of(view) < LEVEL_0_5:  # an older leader would send it the problems of all teams
-        raise InvalidArgument("a team's receiver needs version 0.5 on all managers: run `pyswarm node upgrade`")
     if spec.team and spec.is_heartbeat:
         raise InvalidArgument("a heartbeat is about the whole cluster: leave out --team")
     if spec.team and all(team.spec.name != spec.team for team in view.all(Team)):

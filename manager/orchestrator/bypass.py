@@ -7,7 +7,6 @@ data on an impaired node, because no other replica has this data.
 from collections.abc import Sequence
 from functools import cache, partial
 
-from core.levels import LEVEL_0_5
 from core.model import Node, NodeState, Task, TaskState
 from manager.rules.conditions import serves
 from manager.rules.impairments import impairment_of, reaches_nobody
@@ -17,7 +16,6 @@ from manager.rules.sidecars import main_task_of
 from manager.rules.tasks import is_live
 from manager.rules.update_order import has_local_data
 from manager.state.store import Event, Transaction, View
-from manager.state.store.level import level_of
 from manager.state.worklist import Worklist
 
 MAX_WRITES = 200
@@ -95,7 +93,7 @@ class Bypasses:
             return False
         if _is_down(view.node(task.node_id)):
             return True
-        return task.node_id in self._avoided and level_of(view) >= LEVEL_0_5 and not has_local_data(view, task)
+        return task.node_id in self._avoided and not has_local_data(view, task)
 
     def _has_better_task(self, view: View, service_id: str, is_on_trial: bool, is_down: bool) -> bool:
         """Return whether a task of this version serves on a better node. An impaired one beats one that is down."""

@@ -220,7 +220,7 @@ def removal_order(view: View, service: Service, filled: set[int], slots: dict[in
     Slots whose tasks have failed, or whose nodes are down, come first. A slot that keeps the volume of the former
     single replica comes last.
     """
-    members = (member for member in members_of(view, service) if can_bind(view, member))
+    members = (member for member in members_of(view, service) if can_bind(member))
     kept = {slot for member in members for slot in own_slots(view, member)} & filled
     failed = {slot for slot in filled - kept if _has_failed(view, slots[slot])}
     others = _scale_down_order(filled - kept - failed, slots)

@@ -7,7 +7,6 @@ avoids its node (manager.scheduler.failures). The decision is stored when the ta
 from itertools import islice
 
 from core.clock import SECOND
-from core.levels import LEVEL_0_5
 from core.model import FailureStreak, RestartCondition, RestartPolicy, Service, Shortage, Task, TaskState
 from core.settings.labels import STACK
 from manager.rules.impairments import hang_of
@@ -20,7 +19,6 @@ from manager.rules.update_order import has_local_data, may_run_twice
 from manager.rules.waits import is_irreplaceable
 from manager.scheduler.fits import objections_on
 from manager.state.store import PENDING, View
-from manager.state.store.level import level_of
 
 _RETRIES = 1
 """The excused failures in a slot, if the release itself may be the cause, as with a missing image or a memory leak."""
@@ -58,7 +56,7 @@ def is_stuck(view: View, task: Task) -> bool:
     if task.status.state >= TaskState.RUNNING or hang_of(view.node(task.node_id)) is None:
         return False
     service = view.service(task.service_id)
-    if service is None or level_of(view) < LEVEL_0_5 or is_irreplaceable(view, task) or has_local_data(view, task):
+    if service is None or is_irreplaceable(view, task) or has_local_data(view, task):
         return False
     if task.status.state is TaskState.STARTING and not may_run_twice(view, service, task):
         return False

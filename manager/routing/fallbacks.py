@@ -7,7 +7,6 @@ the version without the clients, and ask them for an asset to which the other ve
 from core.model import Service, Task
 from core.model.router_messages import Fallback
 from core.settings.labels import STACK
-from core.settings.passwords import closed_for_earlier_routers
 from manager.routing.claims import RouteClaims
 from manager.routing.servers import ServiceServers
 from manager.rules.clients import has_active_version, is_switching
@@ -31,7 +30,7 @@ def fallback_servers(view: View, service: Service, claims: RouteClaims) -> Servi
 def as_message(found: ServiceServers | None) -> Fallback | None:
     if found is None or not found.servers:
         return None
-    routes = tuple(map(closed_for_earlier_routers, found.routes_for_servers()))
+    routes = found.routes_for_servers()
     return Fallback(routes, tuple(found.servers[task_id] for task_id in sorted(found.servers)))
 
 

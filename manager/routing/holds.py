@@ -7,13 +7,11 @@ task may stop, and a new leader continues it. The routers limit its length (`wor
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from core.levels import LEVEL_0_7
 from core.model import Service, ServiceSpec, Task, TaskState
 from core.model.router_messages import HOLD_ERROR
 from core.settings.service import settings_of
 from core.settings.stops import StopReason
 from manager.routing.maintenance import maintenance_of
-from manager.routing.settings import outdated_routers
 from manager.rules.nodes import hostname_of
 from manager.rules.sidecars import tasks_beside
 from manager.rules.tasks import is_dead, is_live, is_unplaceable, is_wanted
@@ -49,8 +47,8 @@ def planned_hold(view: View, spec: ServiceSpec) -> PlannedHold:
     shortest = min(routes, key=lambda route: route.hold)
     if not shortest.hold:
         return PlannedHold(why_not=f"the route {shortest.key} has `hold: off`")
-    if why_not := _why_routers_cannot_hold(view):
-        return PlannedHold(why_not=why_not)
+    if nodes := _routers_without_lua(view):
+        return PlannedHold(why_not=f"the router's HAProxy on {nodes} lacks Lua")
     return PlannedHold(shortest.hold)
 
 
@@ -61,7 +59,7 @@ def is_held(view: View, service: Service) -> bool:
     """
     if stopped_task(view, service, None) is None:
         return False
-    return not maintenance_of(view, service) and not _why_routers_cannot_hold(view)
+    return not maintenance_of(view, service) and not _routers_without_lua(view)
 
 
 def stopped_task(view: View, service: Service, earlier: Task | None) -> Task | None:
@@ -106,14 +104,6 @@ def _has_served(view: View, task: Task) -> bool:
 
 def _has_run(task: Task) -> bool:
     return task.status.state is TaskState.RUNNING or task.status.started_at > 0
-
-
-def _why_routers_cannot_hold(view: View) -> str:
-    if nodes := outdated_routers(view, LEVEL_0_7):
-        return f"the router on {nodes} belongs to an earlier version of pyswarm"
-    if nodes := _routers_without_lua(view):
-        return f"the router's HAProxy on {nodes} lacks Lua"
-    return ""
 
 
 def _routers_without_lua(view: View) -> str:

@@ -3,13 +3,12 @@
 from collections.abc import Sequence
 
 from core.errors import FailedPrecondition, NotFound
-from core.levels import LEVEL_0_5
 from core.model import Service
 from core.model.routes import Maintenance
 from core.settings.labels import STACK
 from core.settings.routes import parse_field
 from core.settings.service import settings_of
-from manager.routing.settings import change_router, outdated_routers, router_of
+from manager.routing.settings import change_router, router_of
 from manager.rules.releases import services_of
 from manager.state.store import Transaction, View
 
@@ -30,8 +29,6 @@ def start_maintenance(tx: Transaction, stack: str, allow: Sequence[str], by: str
         raise FailedPrecondition(
             f"stack {stack} has no routes, and maintenance does not close published ports: scale its services to 0"
         )
-    if nodes := outdated_routers(tx, LEVEL_0_5):
-        raise FailedPrecondition(f"the router on {nodes} would ignore the maintenance: update pyswarm there")
     others = _of_other_stacks(tx, stack)
     if len(networks) + sum(len(item.allow) for item in others) > MAX_NETWORKS:
         raise FailedPrecondition(f"all stacks in maintenance can allow {MAX_NETWORKS} networks together: allow fewer")

@@ -4,23 +4,20 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from core.errors import FailedPrecondition, InvalidArgument, ResourceExhausted, ServiceRefused
+from core.errors import InvalidArgument, ResourceExhausted, ServiceRefused
 from core.ids import IdSource
-from core.levels import LEVEL_0_6
 from core.model import Protocol, Secret, SecretSpec, Service, ServiceSpec
 from core.model.routes import Route
-from core.settings.routes import MAX_CLUSTER_ROUTES, described, level_for, route_fields, routes_of, with_routes
+from core.settings.routes import MAX_CLUSTER_ROUTES, route_fields, routes_of, with_routes
 from core.settings.service import settings_of
 from manager.routing.certificates.secret_checks import check_own_certificates, uses_of
 from manager.routing.pages import check_pages
 from manager.routing.passwords import password_lines
 from manager.routing.ports import check_new_ports
 from manager.routing.router_commands import check_router_can_run
-from manager.routing.settings import outdated_routers
 from manager.rules.route_owners import new_routes, route_conflict
 from manager.rules.teams import team_of
 from manager.state.store import Transaction, View
-from manager.state.store.level import TooNew, level_of
 
 
 class SpecChange(NamedTuple):
@@ -120,11 +117,6 @@ def _check_reachable(spec: ServiceSpec) -> None:
 
 def _check_cluster(view: View, added: Sequence[Route], now: int) -> None:
     """Raise an error if the cluster cannot serve the new or changed routes in `added`."""
-    for route in added:
-        if level_of(view) < (level := level_for(route)):
-            raise TooNew(described(route), level)
-    if any(route.strip for route in added) and (nodes := outdated_routers(view, LEVEL_0_6)):
-        raise FailedPrecondition(f"the router on {nodes} would ignore a route's `strip`: update pyswarm there")
     total = sum(len(route.hosts) for service in view.services() for route in settings_of(service.spec).routes)
     if total > MAX_CLUSTER_ROUTES:
         raise ResourceExhausted(

@@ -6,7 +6,6 @@ from ipaddress import ip_network
 
 from core.docker.images import is_image_name
 from core.errors import FailedPrecondition, InvalidArgument, OutOfSequence
-from core.levels import LEVEL_0_6
 from core.model import ContainerSpec, RouterSpec, Service, ServiceSpec, TaskSpec
 from core.settings.routes import ROUTER_NAME, is_router
 from core.words import shortened
@@ -14,7 +13,7 @@ from manager.images.catalog import with_pinned_image
 from manager.routing import router_keeper
 from manager.routing.certificates.acme.validation import validate_acme_settings
 from manager.routing.ports import own_ports, port_conflict, router_ports
-from manager.routing.settings import change_router, outdated_routers, router_of, router_service, router_user
+from manager.routing.settings import change_router, router_of, router_service, router_user
 from manager.state.store import Transaction, View
 
 MAX_TRUSTED_PROXIES = 100
@@ -33,8 +32,6 @@ def update_router(tx: Transaction, version: int, spec: RouterSpec, restart: bool
     proxies = _networks(spec.trusted_proxies, "trusted proxy")
     balancers = _networks(spec.proxy_protocol_from, "load balancer")
     spec = replace(spec, trusted_proxies=proxies, proxy_protocol_from=balancers, image=_pinned(tx, spec.image))
-    if balancers and not router.spec.proxy_protocol_from and (nodes := outdated_routers(tx, LEVEL_0_6)):
-        raise FailedPrecondition(f"the router on {nodes} would refuse the PROXY protocol: update pyswarm there")
     _check_numbers(tx, spec)
     validate_acme_settings(spec.acme)
     if router_ports(spec) != router_ports(router.spec) and router_user(tx) and (conflict := port_conflict(tx, spec)):

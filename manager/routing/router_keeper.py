@@ -6,7 +6,6 @@ from itertools import islice
 
 from core.clock import SECOND
 from core.ids import IdSource
-from core.levels import LEVEL_0_3
 from core.model import (
     Availability,
     Cluster,
@@ -43,7 +42,6 @@ from manager.scheduler.filters import READY, filters_for, objection_of
 from manager.scheduler.node_info import NodeInfo
 from manager.scheduler.requirements import current_requirements
 from manager.state.store import Event, EventKind, Transaction, View
-from manager.state.store.level import level_of
 
 SPARE_REPLICAS = 2
 """By default, the router has this many more tasks than there are managers. So some tasks run on workers."""
@@ -100,7 +98,7 @@ class RouterKeeper:
 
     def _keep(self, tx: Transaction, now: int) -> int | None:
         service = router_service(tx)
-        if not (self._routed or validates_gateway(tx)) or level_of(tx) < LEVEL_0_3:
+        if not (self._routed or validates_gateway(tx)):
             if service is not None:
                 tx.change(service, changed_by=_CLUSTER)  # the Raft log entry of the deletion contains `changed_by`
                 tx.delete(Service, service.id)

@@ -7,7 +7,6 @@ from core.codec import encode
 from core.model import Certificate, Config, Gateway, Node, NodeState, Release, Router, Secret, Service, Task, TaskState
 from core.model.router_messages import RouteCertificate, RoutedService, RouterSettings
 from core.settings.canary import share_of
-from core.settings.passwords import closed_for_earlier_routers
 from core.settings.routes import is_router
 from core.settings.service import settings_of
 from manager.networks.change_log import Log
@@ -242,7 +241,7 @@ class RouterTable:
             routed = RoutedService(
                 id=service_id,
                 name=service.spec.name,
-                routes=tuple(map(closed_for_earlier_routers, found.routes_for_servers())),
+                routes=found.routes_for_servers(),
                 servers=tuple(found.servers[task_id] for task_id in sorted(found.servers)),
                 canary_share=share_of(service),
                 passwords=valid_passwords(view, found.routes),
@@ -318,11 +317,10 @@ def _has_new_address(old: Node, node: Node) -> bool:
     return (old.status.addr, data_path_of(old)) != (node.status.addr, data_path_of(node))
 
 
-def _reach_of(node: Node) -> tuple[bool, int, tuple[str, ...]]:
+def _reach_of(node: Node) -> tuple[bool, tuple[str, ...]]:
     """Return what decides whether the node's tasks can be servers."""
-    description = node.description
-    level, features = (description.level, description.network_features) if description is not None else (0, ())
-    return node.status.state is NodeState.DOWN, level, features
+    features = node.description.network_features if node.description is not None else ()
+    return node.status.state is NodeState.DOWN, features
 
 
 class NodeRouter:

@@ -6,8 +6,6 @@ from core.model import Router, Service
 from core.settings.acme import has_consent, uses_dns_challenge
 from core.settings.routes import ROUTER_NAME, is_internal, is_router
 from core.settings.service import settings_of
-from manager.rules.nodes import hostname_of
-from manager.rules.tasks import is_wanted
 from manager.rules.teams import gateway_of
 from manager.state.store import Transaction, View
 from manager.state.store.fast_replace import changed
@@ -32,15 +30,6 @@ def change_router(tx: Transaction, **values: Any) -> None:
 def router_service(view: View) -> Service | None:
     service = view.service_by_name(ROUTER_NAME)
     return service if service is not None and is_router(service.spec.task) else None
-
-
-def outdated_routers(view: View, level: int) -> str:
-    """Return the names of the nodes that have a router task, and a lower feature level than `level`."""
-    service = router_service(view)
-    tasks = view.tasks_of_service(service.id) if service else ()
-    nodes = (view.node(task.node_id) for task in tasks if is_wanted(task))
-    names = {hostname_of(node) for node in nodes if node and node.description and node.description.level < level}
-    return ", ".join(sorted(names))
 
 
 def router_user(view: View) -> str:

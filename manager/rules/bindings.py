@@ -4,7 +4,6 @@ from collections.abc import Callable, Iterator, Mapping
 from itertools import islice
 from typing import NamedTuple
 
-from core.levels import LEVEL_0_3
 from core.model import (
     Availability,
     LocalState,
@@ -29,7 +28,6 @@ from manager.rules.tasks import is_live, is_wanted, replicas_of
 from manager.rules.waits import must_give_up_node
 from manager.state.store import View
 from manager.state.store.kinds import TEMPLATED
-from manager.state.store.level import level_of
 
 _SLOT_DIGITS = 6
 
@@ -55,15 +53,15 @@ def policy_of(view: View, labels: Mapping[str, str]) -> Policy:
     return settings_of(labels).placement or default_policy(view)
 
 
-def can_bind(view: View, service: Service) -> bool:
+def can_bind(service: Service) -> bool:
     """Return whether the service may have bound volumes at all."""
     is_replicated = service.spec.mode in (ServiceMode.REPLICATED, ServiceMode.REPLICATED_JOB)
-    return is_replicated and has_named_volumes(service.spec.task) and level_of(view) >= LEVEL_0_3
+    return is_replicated and has_named_volumes(service.spec.task)
 
 
 def bindings_of(view: View, service: Service, slot: int, spec: TaskSpec | None = None) -> list[Binding]:
     """Return the slot's bound volumes. `spec` defaults to the service's present spec."""
-    if not slot or level_of(view) < LEVEL_0_3:
+    if not slot:
         return []
     found = (_binding(view, service, slot, mounted) for mounted in mounted_by(service, slot, spec))
     return [binding for binding in found if binding is not None]
@@ -138,14 +136,14 @@ def own_slots(view: View, service: Service) -> set[int]:
 
 def exclusive_volumes(view: View, service: Service) -> list[str]:
     """Return names of volumes because of which an old task must end before its replacement starts."""
-    if not can_bind(view, service):
+    if not can_bind(service):
         return []
     bindings = (binding for slot in {1, *own_slots(view, service)} for binding in bindings_of(view, service, slot))
     return sorted({binding.mounted.name for binding in bindings if not binding.is_shared})
 
 
 def has_slot_volumes(view: View, service: Service) -> bool:
-    return can_bind(view, service) and any(binding.mounted.is_per_slot for binding in bindings_of(view, service, 1))
+    return can_bind(service) and any(binding.mounted.is_per_slot for binding in bindings_of(view, service, 1))
 
 
 def present(view: View, name: str) -> list[tuple[Node, LocalVolume]]:
@@ -226,7 +224,7 @@ def used_together(view: View, volume: Volume, counts: Callable[[Volume], bool]) 
     while unchecked:
         for service, slot, mounted in slots_using(view, unchecked.pop().spec.name):
             for each in {slot} if mounted.is_per_slot else _slots_to_check(view, service):
-                bindings = group_bindings(view, service, each) if can_bind(view, service) else []
+                bindings = group_bindings(view, service, each) if can_bind(service) else []
                 if all(binding.mounted.name != mounted.name for binding in bindings):
                     continue
                 for other in (binding.volume for binding in bindings):

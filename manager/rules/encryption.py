@@ -19,7 +19,7 @@ def encryption_problem(node: Node) -> str:
     if node.description is None:
         return "the node has not connected yet"
     problem = node.description.encryption_problem or "; ".join(node.description.network_problems)
-    return problem or "its version of pyswarm does not support encrypted networks: update pyswarm on that node"
+    return problem or "it has not reported that it supports encrypted networks"
 
 
 def with_default_encryption(view: View, spec: NetworkSpec) -> NetworkSpec:

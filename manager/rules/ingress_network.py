@@ -1,12 +1,14 @@
 """The network over which the nodes forward connections to published ports, and routers send requests to tasks."""
 
 from core.ids import id_from
-from core.levels import LEVEL_0_3
 from core.model import Binding, Network, NetworkSpec, PublishMode, Service, Task, TaskSpec
 from core.settings.routes import is_router
 from core.settings.service import settings_of
 from manager.rules.encryption import with_default_encryption
 from manager.state.store import Transaction, View
+
+NO_OVERLAY = "it has not reported that it supports networks"
+"""The reason for a node that lacks the feature `overlay`, and names no problem."""
 
 
 def ingress_bindings(service: Service) -> set[Binding]:
@@ -25,14 +27,11 @@ def needs_route_address(spec: TaskSpec) -> bool:
 
 
 def route_address(view: View, task: Task) -> str:
-    """Return the task's IPv4 address in the ingress network; empty if routers cannot reach it there.
-
-    A node of an earlier version drops the routers' packets.
-    """
+    """Return the task's IPv4 address in the ingress network; empty if routers cannot reach it there."""
     if task.node_id:
         node = view.node(task.node_id)
         description = node.description if node is not None else None
-        if description is None or description.level < LEVEL_0_3 or "overlay" not in description.network_features:
+        if description is None or "overlay" not in description.network_features:
             return ""
     for item in task.addresses:
         network = view.network(item.network_id)

@@ -19,10 +19,6 @@ def name_of_node(view: View, node_id: str, former: str = "") -> str:
     return hostname_of(node) if node is not None else former or node_id
 
 
-def level_of_node(node: Node | None) -> int:
-    return node.description.level if node is not None and node.description is not None else 0
-
-
 def has_feature(node: Node, feature: str) -> bool:
     return node.description is not None and feature in node.description.volume_features
 

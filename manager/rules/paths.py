@@ -5,7 +5,6 @@ from collections.abc import Iterable, Sequence
 from operator import attrgetter
 from typing import NamedTuple
 
-from core.levels import LEVEL_0_3
 from core.model import (
     HostPath,
     Mount,
@@ -20,12 +19,11 @@ from core.model import (
     TaskSpec,
 )
 from core.model.paths import is_lost, is_same
-from core.settings.paths import PATHS, PREFIX, PathOptions, holds_data, is_everywhere, parse_options, shared_targets
+from core.settings.paths import PREFIX, PathOptions, holds_data, is_everywhere, parse_options, shared_targets
 from core.settings.socket_mounts import normal_path
 from manager.rules.sidecars import main_of
 from manager.state.store import Event, View
 from manager.state.store.kinds import devices_in, paths_in
-from manager.state.store.level import level_of
 
 _GLOBAL = (ServiceMode.GLOBAL, ServiceMode.GLOBAL_JOB)
 
@@ -79,7 +77,7 @@ def uses_of(view: View, service: Service | None, spec: TaskSpec | None = None) -
     if service is None:
         return []
     spec = spec or service.spec.task
-    if not paths_in(spec) or level_of(view) < LEVEL_0_3:
+    if not paths_in(spec):
         return []
     binds = (item for item in spec.container.mounts if item.type is MountType.BIND and not is_everywhere(item.source))
     found = ((mount, _use(view, service, mount)) for mount in binds)
@@ -106,10 +104,6 @@ def tasks_using(view: View, uses: Iterable[Use]) -> list[Task]:
     return [task for use in uses for task in view.tasks_of_service(use.service.id) if use.name in paths_in(task.spec)]
 
 
-def checks_paths(node: Node) -> bool:
-    return node.description is not None and PATHS in node.description.volume_features
-
-
 def state_on(node: Node | None, path: HostPath) -> PathState | None:
     """Return what the node has found at the path; None if it has not reported this."""
     states = _states(node)
@@ -127,14 +121,11 @@ def admits(use: Use, node: Node) -> bool:
     path = use.stored
     if path is None or not path.is_checked:  # nobody knows yet which nodes have it
         return False
-    is_home = node.id == path.node_id
-    if not checks_paths(node):  # an older node reports no paths, so only the home is known to have local data
-        return is_home or not use.follows_home or path.state.is_network
     state = state_on(node, path)
     if state is None or not state.exists:
         return False
     if use.follows_home:  # the task needs this very data, and no other folder of that name
-        return not is_lost(path.state, state) if is_home else is_same(path.state, state)
+        return not is_lost(path.state, state) if node.id == path.node_id else is_same(path.state, state)
     if state.kind is PathKind.CONTENT or not use.needs_content:
         return True
     # The folder is empty here. That will do if it is the one with the content, or if no node has any.

@@ -2,9 +2,7 @@
 
 from collections.abc import Iterable
 
-from core.levels import LEVEL_0_5
 from core.model import Node, Shortage, Task
-from core.model.status import ReportCode
 from manager.rules.impairments import impairment_of
 from manager.rules.tasks import was_rejected_by_node
 
@@ -12,13 +10,10 @@ _NOUNS: dict[str, str] = {Shortage.DISK: "disk space", Shortage.PIDS: "process i
 
 
 def shortages_of(node: Node | None) -> tuple[str, ...]:
-    """Return what the node lacks. For a node of version 0.4.0, each report about a disk counts."""
+    """Return what the node lacks."""
     if node is None or node.description is None:
         return ()
-    description = node.description
-    if description.level < LEVEL_0_5 and any(report.code == ReportCode.DISK for report in description.reports):
-        return (Shortage.DISK,)
-    return description.shortages
+    return node.description.shortages
 
 
 def is_last_choice(node: Node | None) -> bool:

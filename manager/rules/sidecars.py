@@ -2,12 +2,10 @@
 
 from collections.abc import Sequence
 
-from core.levels import LEVEL_0_3
 from core.model import Service, ServiceSpec, Task, TaskState
 from core.settings.service import settings_of
 from core.settings.sidecars import NETWORK
 from manager.state.store import Event, EventKind, View
-from manager.state.store.level import level_of
 
 
 def is_sidecar(service: Service) -> bool:
@@ -34,9 +32,7 @@ def main_of(view: View, service: Service) -> Service | None:
 
 def sidecars_of(view: View, name: str) -> list[Service]:
     """Return the sidecars of the service with this name, which need not exist."""
-    found = view.find(Service, "main", name.lower())
-    # Earlier versions stored any label, and their managers cannot store `Task.main`.
-    return found if not found or level_of(view) >= LEVEL_0_3 else []
+    return view.find(Service, "main", name.lower())
 
 
 def members_of(view: View, service: Service) -> list[Service]:

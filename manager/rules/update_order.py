@@ -4,7 +4,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from core.known_software import is_proxy, is_store
-from core.levels import LEVEL_0_5, LEVEL_0_6
 from core.model import (
     Mount,
     MountType,
@@ -34,7 +33,6 @@ from manager.rules.tasks import replicas_of
 from manager.rules.unnamed import passes_to, unnamed_data_of
 from manager.rules.waits import is_irreplaceable
 from manager.state.store import Slot, View
-from manager.state.store.level import level_of
 
 ORDERED = "pyswarm.ordered"
 """The service's label. Its value is `true` or `false`, in any case."""
@@ -61,7 +59,7 @@ def is_ordered(spec: ServiceSpec) -> bool:
 
 def is_safe(view: View, service: Service) -> bool:
     """Return whether the service's tasks are stopped and replaced as the policy `safe` demands."""
-    return safe_release_of(view, service) is not None and level_of(view) >= LEVEL_0_6
+    return safe_release_of(view, service) is not None
 
 
 def starts_first(view: View, service: Service, is_rollback: bool = False) -> bool:
@@ -285,7 +283,7 @@ def _release_with_plan(view: View, service: Service) -> Release | None:
 
 def may_run_twice(view: View, service: Service, task: Task) -> bool:
     """Return whether the task's slot may have a second running task on another node."""
-    if level_of(view) < LEVEL_0_5 or service.spec.mode is not ServiceMode.REPLICATED or is_ordered(service.spec):
+    if service.spec.mode is not ServiceMode.REPLICATED or is_ordered(service.spec):
         return False
     if is_irreplaceable(view, task):
         return False

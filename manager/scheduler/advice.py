@@ -12,6 +12,7 @@ from core.words import pluralize
 from manager.finding import Remedy
 from manager.rules.constraints import Constraint, is_engine_label, is_label, label_name, matches, value_of
 from manager.rules.encryption import encryption_problem
+from manager.rules.ingress_network import NO_OVERLAY
 from manager.rules.nodes import remedy_while_down
 from manager.rules.platforms import platform_text
 from manager.scheduler import unknown_keys
@@ -85,11 +86,6 @@ def on_platform(wanted: Iterable[Platform], node: NodeInfo) -> Iterator[str]:
     yield f"runs {platform_text(node.platform)}, the image is for {platforms}: use an image for both platforms"
 
 
-def on_version(wanted: Requirements, node: NodeInfo) -> Iterator[str]:
-    what = "sidecars" if wanted.has_sidecars else "routes" if wanted.is_routed else "an option of the service"
-    yield f"its version of pyswarm does not support {what}: update pyswarm on that node"
-
-
 def on_engine_features(wanted: Requirements, node: NodeInfo) -> Iterator[str]:
     for feature in sorted(node.lacks_features(wanted.engine_features)):
         if feature == GPU:
@@ -106,7 +102,7 @@ def on_networks(wanted: Requirements, node: NodeInfo) -> Iterator[str]:
     description = node.node.description
     if OVERLAY not in node.network_features:
         problems = description.network_problems if description else ()
-        yield f"cannot connect containers to networks: {'; '.join(problems) or 'update pyswarm on that node'}"
+        yield f"cannot connect containers to networks: {'; '.join(problems) or NO_OVERLAY}"
         return
     missing = set(wanted.network_features) - node.network_features
     if WIREGUARD in missing:

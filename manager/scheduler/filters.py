@@ -3,7 +3,6 @@
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from core.levels import FIRST
 from core.model import Plugin
 from core.words import pluralize
 from manager.rules.constraints import matches
@@ -123,13 +122,6 @@ FILTERS = (
         advise=lambda wanted, node: advice.on_platform(
             wanted.platforms if is_among(node.platform, wanted.image_platforms) else wanted.image_platforms, node
         ),
-    ),
-    Filter(
-        name="version",
-        concerns=lambda wanted: wanted.level > FIRST,
-        accepts=lambda wanted, node: node.level >= wanted.level,
-        objection="service option not supported on {nodes}",
-        advise=advice.on_version,
     ),
     Filter(
         name="engine features",

@@ -5,7 +5,6 @@ from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
 from core.host_addresses import PortHolders
-from core.levels import FIRST
 from core.model import (
     Availability,
     GenericResource,
@@ -55,7 +54,6 @@ class NodeInfo:
         "host_ports",
         "id",
         "is_native",
-        "level",
         "load",
         "memory_bytes",
         "nano_cpus",
@@ -96,7 +94,6 @@ class NodeInfo:
         self.node = node
         self.usable = node.status.state is NodeState.READY and node.spec.availability is Availability.ACTIVE
         description = node.description or _UNDESCRIBED
-        self.level = max(FIRST, description.level)
         self.is_native = is_native(description)
         self.engine_features = frozenset(description.engine_features)
         self.network_features = frozenset(description.network_features)

@@ -6,7 +6,6 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from core.docker.images import images_of
-from core.levels import FIRST, LEVEL_0_3, LEVEL_0_4, LEVEL_0_5
 from core.model import (
     Binding,
     GenericResource,
@@ -24,11 +23,9 @@ from core.model import (
     TaskSpec,
 )
 from core.model.tunnels import WIREGUARD
-from core.settings import one_offs
 from core.settings.engine_needs import engine_needs
 from core.settings.network_options import is_encrypted
 from core.settings.run_options import needed_features
-from core.settings.service import settings_of
 from core.settings.sidecars import NETWORK
 from manager.rules import members
 from manager.rules.constraints import Constraint, parse_constraints
@@ -70,16 +67,10 @@ class Requirements(NamedTuple):
     service_id: str = ""
     service_name: str = ""
     """`service_id` and `service_name` are empty if `max_replicas` is 0."""
-    level: int = FIRST
-    """The feature level that the node's agent needs. An agent with a lower level would ignore part of the task."""
     engine_needs: tuple[str, ...] = ()
     """The task's features that the native executor lacks."""
     engine_features: tuple[str, ...] = ()
     network_features: tuple[str, ...] = ()
-    is_routed: bool = False
-    """Whether the task is a router or has routes. It only explains `level`."""
-    has_sidecars: bool = False
-    """Whether the task is a sidecar or has sidecars. It only explains `level`."""
     path_nodes: frozenset[str] | None = None
     """The ids of the nodes that have the task's paths. They change, so `requirements_of` does not set them."""
     member_nodes: frozenset[str] = frozenset()
@@ -118,7 +109,7 @@ def _with_cluster(wanted: Requirements, task: Task, view: View) -> Requirements:
         wanted = wanted._replace(constraints=(*wanted.constraints, *parse_constraints(team.spec.constraints)))
     if not images_of(task.spec):
         return wanted
-    return wanted._replace(level=max(wanted.level, LEVEL_0_3), image_platforms=image_platforms(view, task.spec))
+    return wanted._replace(image_platforms=image_platforms(view, task.spec))
 
 
 def current_requirements(task: Task, view: View) -> Requirements:
@@ -132,21 +123,17 @@ def current_requirements(task: Task, view: View) -> Requirements:
 def requirements_of(task: Task, features: FeaturesByNetwork = _NO_FEATURES) -> Requirements:
     """Raises InvalidArgument for an invalid constraint. Stored tasks have valid constraints."""
     wanted = _of_spec(task, features)
-    if one_offs.is_one_off(task):
-        return wanted._replace(level=max(wanted.level, LEVEL_0_4))
-    if task.main is None:
-        return wanted
-    networks = () if NETWORK in task.main.shares else wanted.network_features
-    return wanted._replace(level=max(wanted.level, LEVEL_0_3), network_features=networks, has_sidecars=True)
+    if task.main is not None and NETWORK in task.main.shares:
+        return wanted._replace(network_features=())
+    return wanted
 
 
 def _of_spec(task: Task, features: FeaturesByNetwork) -> Requirements:
     spec = task.spec
     is_routed = needs_route_address(spec)
-    level = _level(task, is_routed)
     needs = engine_needs(spec, task.ports, task.log_driver)
     if not needs and _is_plain(task):
-        return _of_plain_task(level, is_routed, features)
+        return _of_plain_task(is_routed, features)
     options = spec.container.run_options
     reserved = _reservations(spec)
     placement = spec.placement or _ANYWHERE
@@ -161,20 +148,10 @@ def _of_spec(task: Task, features: FeaturesByNetwork) -> Requirements:
         max_replicas=placement.max_replicas,
         service_id=task.service_id if placement.max_replicas else "",
         service_name=task.service_name if placement.max_replicas else "",
-        level=level,
         engine_needs=needs,
         engine_features=needed_features(options) if options else (),
         network_features=_network_features(task, features, is_routed),
-        is_routed=is_routed,
     )
-
-
-def _level(task: Task, is_routed: bool) -> int:
-    """Return the feature level that a node needs for the task's spec, ports and routes."""
-    level = LEVEL_0_3 if is_routed else FIRST
-    if settings_of(task.spec).quorum:  # an earlier agent would stop an unhealthy member
-        level = max(level, LEVEL_0_5)
-    return level
 
 
 def _is_plain(task: Task) -> bool:
@@ -185,10 +162,10 @@ def _is_plain(task: Task) -> bool:
     return not (spec.resources or spec.placement or spec.log_driver or task.ports or spec.networks)
 
 
-def _of_plain_task(level: int, is_routed: bool, features: FeaturesByNetwork) -> Requirements:
+def _of_plain_task(is_routed: bool, features: FeaturesByNetwork) -> Requirements:
     if is_routed:
-        return Requirements(level=level, network_features=(OVERLAY, *features.get(INGRESS, ())), is_routed=True)
-    return ANYTHING if level == FIRST else Requirements(level=level)
+        return Requirements(network_features=(OVERLAY, *features.get(INGRESS, ())))
+    return ANYTHING
 
 
 def _reservations(spec: TaskSpec) -> Resources:

@@ -7,7 +7,6 @@ from itertools import islice
 from typing import NamedTuple
 
 from core.clock import SECOND
-from core.levels import LEVEL_0_6
 from core.model import (
     Cluster,
     HostPath,
@@ -26,7 +25,7 @@ from manager.rules.encryption import changes_requirements
 from manager.rules.impairments import hang_of
 from manager.rules.last_servers import is_avoided
 from manager.rules.members import taken_nodes
-from manager.rules.nodes import is_usable, level_of_node, node_changed
+from manager.rules.nodes import is_usable, node_changed
 from manager.rules.pressure import may_be_node_fault
 from manager.rules.sidecars import tasks_beside
 from manager.rules.tasks import is_wanted, neighbours
@@ -513,5 +512,4 @@ def _assign(
         status=TaskStatus(now, TaskState.ASSIGNED, message),
         generic=info.assign_generic_resources(wanted.generic) if wanted.generic else (),
         volumes=claims,
-        hostname=task.hostname if task.hostname and level_of_node(info.node) >= LEVEL_0_6 else "",
     )

@@ -56,11 +56,9 @@ def _add(one: Requirements, other: Requirements) -> Requirements:
         platforms=_common(one.platforms, other.platforms),
         image_platforms=_common(one.image_platforms, other.image_platforms),
         host_ports=_union(one.host_ports, other.host_ports),
-        level=max(one.level, other.level),
         engine_needs=_union(one.engine_needs, other.engine_needs),
         engine_features=_union(one.engine_features, other.engine_features),
         network_features=_union(one.network_features, other.network_features),
-        has_sidecars=other.has_sidecars,
     )
 
 

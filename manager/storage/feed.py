@@ -10,9 +10,8 @@ from core.levels import LEVEL_0_3
 from core.model import Cluster, HostPath, Node, NodeVolumes, Task, Volume, VolumeOrders
 from core.settings.paths import MAX_PATHS
 from core.settings.retention import MAX_SNAPSHOTS
-from core.settings.volumes import HOMES, is_name
+from core.settings.volumes import is_name
 from manager.dispatcher.feed import Feed, Session, Term
-from manager.rules.nodes import has_feature
 from manager.rules.paths import data_of
 from manager.state.store import Commit, Event, EventKind, View
 from manager.state.store.kinds import STORED
@@ -48,7 +47,7 @@ class VolumeFeed(Feed):
         """Return nothing if the node or the cluster is too old for volumes."""
         store = self.term.store
         node = store.node(session.node_id)
-        if node is None or not has_feature(node, HOMES) or level_of(store) < LEVEL_0_3:
+        if node is None or level_of(store) < LEVEL_0_3:
             return []
         orders = orders_for(store, node.id)
         if orders == self.sent.get(session):

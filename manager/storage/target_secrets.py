@@ -1,21 +1,15 @@
 """Refuses secrets with which a backup target could no longer be used."""
 
 from core.errors import FailedPrecondition, InvalidArgument
-from core.levels import LEVEL_0_5
 from core.model import BackupTarget, Secret
 from core.settings import backup_credentials
-from core.settings.backup_credentials import PASSWORD, SSH_FILES, SSH_KEY
+from core.settings.backup_credentials import PASSWORD, SSH_KEY
 from manager.state.store import View
 
 
-def check_credentials(view: View, data: bytes) -> None:
-    """Raise InvalidArgument if `data` cannot be a target's secret, and FailedPrecondition if a node cannot read it."""
+def check_credentials(data: bytes) -> None:
+    """Raise InvalidArgument if `data` cannot be a target's secret."""
     files = backup_credentials.ssh_files(backup_credentials.parse(data))
-    if not files:
-        return
-    descriptions = (node.description for node in view.nodes() if node.description is not None)
-    if outdated := sorted(item.hostname for item in descriptions if item.level < LEVEL_0_5):
-        raise FailedPrecondition(f"{' and '.join(SSH_FILES)} need pyswarm 0.5: first update {', '.join(outdated)}")
     if SSH_KEY in files:
         backup_credentials.check_ssh_key(files[SSH_KEY])
 
@@ -31,7 +25,7 @@ def check_target_secret(view: View, secret: Secret, data: bytes) -> None:
         return
     subject = f"the backup target {target.spec.name} uses the secret {name}"
     try:
-        check_credentials(view, data)
+        check_credentials(data)
     except InvalidArgument as error:
         raise InvalidArgument(f"{subject}: {error.message}") from None
     if password_in(view, name) not in ("", backup_credentials.parse(data)[PASSWORD]):

@@ -42,6 +42,6 @@ def _expiry(user: User, token: Token, left: int) -> Finding:
         f"the token {token_id} of {name} {when}",
         f"replace it with `pyswarm user token {name}`, or for a person `pyswarm user invite {name}`; then revoke it",
         command=f"pyswarm user revoke {name} {token_id}",
-        # Dashboards up to version 0.4.0 fail on a new kind of subject. The name gives each user a separate message.
+        # The name gives each user a separate message.
         subject=Subject(SubjectKind.CLUSTER, f"user {name}"),
     )

@@ -4,9 +4,8 @@ from dataclasses import dataclass, field, replace
 
 from core.docker.image_cache import OFF
 from core.errors import FailedPrecondition, InvalidArgument, OutOfSequence
-from core.levels import LEVEL_0_4, LEVEL_0_5
 from core.model import Cluster, ClusterSpec
-from core.settings.releases import SAFE, SWARM
+from core.settings.releases import SWARM
 from core.settings.volumes import parse_backup
 from identity.certificates import root_fingerprint
 from identity.root import check_root, create_root
@@ -15,7 +14,6 @@ from manager.ca.rotation import begin_rotation, signing
 from manager.dispatcher.info import time_on_former_period
 from manager.networks.conversion import with_conversion
 from manager.state.store import Transaction, View
-from manager.state.store.level import level_of
 from manager.storage.volumes.runs import why_no_target
 
 
@@ -52,8 +50,8 @@ def update_cluster(tx: Transaction, version: int, spec: ClusterSpec, rotations: 
     """Replace the cluster's spec, and the tokens and keys that `rotations` selects.
 
     Raise OutOfSequence if `version` is outdated, and InvalidArgument if the new root certificate is unusable. Raise
-    FailedPrecondition if the current root certificate has expired, if a node is too old for the release policy,
-    if the backup target does not exist, or if `spec` asks for encrypted networks and a node cannot have them.
+    FailedPrecondition if the current root certificate has expired, if the backup target does not exist, or if
+    `spec` asks for encrypted networks and a node cannot have them.
     """
     cluster = read_cluster(tx)
     if cluster.meta.version != version:
@@ -61,10 +59,8 @@ def update_cluster(tx: Transaction, version: int, spec: ClusterSpec, rotations: 
     if spec.encrypt_networks and not cluster.spec.encrypt_networks:
         cluster = with_conversion(tx, cluster)
     spec = _merged_spec(tx, spec, cluster.spec)
-    if spec.release_policy == SAFE and cluster.spec.release_policy != SAFE:
-        _check_node_levels(tx)
     forced = spec.force_rotate != cluster.spec.force_rotate
-    if spec.heartbeat_period < cluster.spec.heartbeat_period and level_of(tx) >= LEVEL_0_5:
+    if spec.heartbeat_period < cluster.spec.heartbeat_period:
         cluster = _with_former_heartbeat(tx, cluster, now)
     cluster = rotate_tokens(replace(cluster, spec=spec), worker=rotations.worker_token, manager=rotations.manager_token)
     cluster = with_unlock_key(cluster, rotate=rotations.unlock_key)
@@ -112,15 +108,6 @@ def _backup_plan(view: View, given: str, present: str) -> str:
     if reason := why_no_target(view, plan.target):
         raise FailedPrecondition(reason)
     return given
-
-
-def _check_node_levels(view: View) -> None:
-    found = (node.description for node in view.nodes() if node.description is not None)
-    if outdated := sorted(description.hostname for description in found if description.level < LEVEL_0_4):
-        raise FailedPrecondition(
-            f"the release policy {SAFE} needs the readiness checks of a newer version of pyswarm on all nodes: update "
-            f"pyswarm on {', '.join(outdated)}"
-        )
 
 
 def _with_root(cluster: Cluster, rotations: Rotations, forced: bool, now: int) -> Cluster:

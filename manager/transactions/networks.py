@@ -6,7 +6,6 @@ from functools import partial
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 
 from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument
-from core.levels import LEVEL_0_3
 from core.model import Network, NetworkSpec, PublishMode, Service, ServiceSpec
 from core.settings.network_options import is_encrypted
 from core.settings.service import settings_of
@@ -16,7 +15,6 @@ from manager.rules.encryption import can_encrypt, encryption_problem, with_defau
 from manager.rules.nodes import hostname_of
 from manager.rules.teams import shown_beside
 from manager.state.store import Transaction, View, lookup
-from manager.state.store.level import level_of
 from manager.teams import policy
 from manager.teams.quota import within_quota
 from manager.transactions import objects
@@ -131,8 +129,6 @@ def _publishes_on_all_nodes(spec: ServiceSpec) -> bool:
 
 def _check_encryption(view: View) -> None:
     advice = "For a network without encryption, set its option encrypted=false"
-    if level_of(view) < LEVEL_0_3:
-        raise FailedPrecondition(f"encrypted networks need a newer version of pyswarm on all managers. {advice}")
     if not any(map(can_encrypt, view.nodes())):
         example = min((f" ({hostname_of(node)}: {encryption_problem(node)})" for node in view.nodes()), default="")
         raise FailedPrecondition(f"no node of the cluster supports encrypted networks{example}. {advice}")

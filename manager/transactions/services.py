@@ -38,7 +38,6 @@ from manager.state.lookup import find_service
 from manager.state.store import Transaction, View
 from manager.stops.gate import stop
 from manager.storage.paths.commands import check_limit
-from manager.storage.volumes.checks import check_label_levels
 from manager.teams import policy
 from manager.teams.quota import within_quota
 from manager.transactions.canary_checks import check_canary
@@ -82,7 +81,7 @@ def add_service(tx: Transaction, service_id: str, spec: ServiceSpec, now: int, b
     spec = with_kept_replicas(with_route_ports(with_network_ids(tx, spec)), None)
     _check_ports(tx, service_id, spec)
     check_fixed_addresses(tx, spec)
-    check_proxied_ports(tx, spec)
+    check_proxied_ports(spec)
     check_references(tx, spec)
     check_limit(tx, spec)
     check_features(tx, spec, None)
@@ -118,7 +117,7 @@ def store_spec(tx: Transaction, service: Service, spec: ServiceSpec, now: int, b
     spec = _as_stored(tx, spec, service)
     _check_ports(tx, service.id, spec)
     check_fixed_addresses(tx, spec)
-    check_proxied_ports(tx, spec, service)
+    check_proxied_ports(spec, service)
     check_references(tx, spec)
     check_limit(tx, spec)
     check_features(tx, spec, service)
@@ -221,9 +220,6 @@ def check_features(view: View, spec: ServiceSpec, current: Service | None) -> No
     check_engine_needs(view, spec, current)
     check_quorum(view, spec, current)
     check_sidecar(view, spec)
-    for mount in spec.task.container.mounts:
-        if mount.volume is not None:
-            check_label_levels(view, mount.volume.labels)
 
 
 def _at_version(tx: Transaction, service_id: str, version: int) -> Service:

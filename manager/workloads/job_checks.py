@@ -9,14 +9,13 @@ from core.settings.one_offs import ONE_OFF
 from core.settings.service import settings_of
 from manager.rules.tasks import is_live, iteration_of
 from manager.state.store import View
-from manager.state.store.level import TooNew, level_of
 from manager.workloads.cron_runs import counted_from, with_new_run
 
 _NEVER_COMPLETES = "a cron job starts and completes only at its scheduled times"
 
 
 def check_cron(view: View, spec: ServiceSpec, service: Service | None) -> None:
-    """Raise InvalidArgument for wrong cron labels, or for a new dependency on a cron job. Raise TooNew.
+    """Raise InvalidArgument for wrong cron labels, or for a new dependency on a cron job.
 
     `service` is the stored service; None for a new one.
     """
@@ -49,8 +48,6 @@ def check_cron(view: View, spec: ServiceSpec, service: Service | None) -> None:
             f"service {spec.name} has the labels of two schedulers, so it would run twice: remove the labels "
             f"{SWARM_CRONJOB}*, or the labels {CRON}*"
         )
-    if level_of(view) < FAMILY.since:
-        raise TooNew("a cron job", FAMILY.since)
     for waiting in view.services():
         if waiting.wait_reason and spec.name.lower() in _awaited(waiting.spec):
             raise InvalidArgument(

@@ -4,8 +4,6 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from core.clock import SECOND
-from core.errors import FailedPrecondition
-from core.levels import LEVEL_0_4
 from core.limits import MAX_SERVICE_NAME
 from core.model import (
     EndpointMode,
@@ -26,11 +24,9 @@ from core.settings.one_offs import LEASE_SECONDS, OF_STACK, ONE_OFF, TERMINAL
 from core.settings.teams import stack_of
 from manager.rules.bindings import present
 from manager.rules.mounts import mounted_by
-from manager.rules.nodes import hostname_of
-from manager.rules.tasks import counts_as_running, satisfies
+from manager.rules.tasks import counts_as_running
 from manager.rules.teams import team_of
 from manager.state.store import Event, Transaction, View
-from manager.state.store.level import level_of
 from manager.state.worklist import Timers
 
 _GRACE_PERIOD = 2 * SECOND
@@ -40,8 +36,7 @@ _GRACE_PERIOD = 2 * SECOND
 def one_off_spec(view: View, spec: ServiceSpec, suffix: str, size: Sequence[int]) -> ServiceSpec:
     """Return the job that runs the container of `spec` once. It gets no request that is meant for the service.
 
-    `suffix` makes its name unique. `size` is the height and width of its terminal, if it has one. Raises
-    FailedPrecondition if the managers or the possible nodes have an earlier version.
+    `suffix` makes its name unique. `size` is the height and width of its terminal, if it has one.
     """
     labels = {key: value for key, value in spec.labels.items() if key.startswith(paths.PREFIX) or key == paths.SHARED}
     labels |= {ONE_OFF: spec.name, OF_STACK: spec.labels.get(STACK, ""), TERMINAL: "x".join(map(str, size))}
@@ -65,15 +60,13 @@ def one_off_spec(view: View, spec: ServiceSpec, suffix: str, size: Sequence[int]
     )
     is_stacks_name = stack_of(spec.name) == spec.name.lower() and team_of(view, spec.name)
     ending = f"_run-{suffix}" if is_stacks_name else f"-run-{suffix}"  # the job must stay in the team
-    job = ServiceSpec(
+    return ServiceSpec(
         name=spec.name[: MAX_SERVICE_NAME - len(ending)] + ending,
         labels=labels,
         task=task,
         mode=ServiceMode.REPLICATED_JOB,
         endpoint=EndpointSpec(mode=EndpointMode.DNSRR),
     )
-    _check_versions(view, job)
-    return job
 
 
 def _node_with_data(view: View, spec: ServiceSpec) -> str:
@@ -86,19 +79,6 @@ def _node_with_data(view: View, spec: ServiceSpec) -> str:
     beside = [task.node_id for task in sorted(tasks, key=lambda task: task.slot) if counts_as_running(view, task)]
     copies = [node.id for name in names for node, _ in present(view, name)]
     return next(filter(None, (*homes, *beside, *copies)), "")
-
-
-def _check_versions(view: View, job: ServiceSpec) -> None:
-    if level_of(view) < LEVEL_0_4:
-        raise FailedPrecondition(
-            "`stack run` needs a newer pyswarm on all managers: update them, or use `pyswarm exec`"
-        )
-    nodes = [node for node in view.nodes() if satisfies(node, job.task)]
-    if nodes and all(node.description is None or node.description.level < LEVEL_0_4 for node in nodes):
-        raise FailedPrecondition(
-            f"the command must run on {' or '.join(sorted(map(hostname_of, nodes)))}, where pyswarm is too old for "
-            "`stack run`: update it there, or use `pyswarm exec`"
-        )
 
 
 class Leases:

@@ -12,16 +12,13 @@ from manager.rules.bindings import bindings_of
 from manager.rules.conditions import serving_tasks
 from manager.rules.tasks import replicas_of
 from manager.state.store import View
-from manager.state.store.level import TooNew, level_of
 
 
 def check_quorum(view: View, spec: ServiceSpec, current: Service | None) -> None:
-    """Raise ServiceRefused for a quorum that is wrong or cannot be kept, and TooNew if a manager would ignore it."""
+    """Raise ServiceRefused for a quorum that is wrong or cannot be kept."""
     settings = FAMILY.checked(spec)
     if settings is None:
         return
-    if level_of(view) < FAMILY.since:
-        raise TooNew(f"label {LABEL}", FAMILY.since)
     service = replace(current or Service(), spec=spec)
     reason = _wrong_size(service, settings.size) or _wrong_volumes(view, service) or _shared_node(view, service)
     if not reason and current is not None:

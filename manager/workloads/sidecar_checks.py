@@ -1,24 +1,20 @@
 """Checks that a sidecar and its main service can run as a group."""
 
 from core.errors import FailedPrecondition, InvalidArgument
-from core.levels import LEVEL_0_3
 from core.model import DependencyCondition, DNSConfig, Placement, RunOptions, ServiceSpec
 from core.settings.labels import STACK
 from core.settings.routes import ROUTER_NAME, route_fields
 from core.settings.service import settings_of
-from core.settings.sidecars import FAMILY, IPC, NETWORK, PID, SIDECAR_OF, Sidecar
+from core.settings.sidecars import FAMILY, IPC, NETWORK, PID, Sidecar
 from manager.rules.clients import is_switching
 from manager.rules.sidecars import sidecars_of
 from manager.rules.update_order import ORDERED, is_ordered
 from manager.state.store import View
-from manager.state.store.level import TooNew, level_of
 
 
 def check_sidecar(view: View, spec: ServiceSpec) -> None:
     """Raise InvalidArgument if `spec` has wrong sidecar labels, or does not suit its main service or its sidecars."""
-    sidecar = FAMILY.checked(spec)
-    if sidecar is not None and level_of(view) < LEVEL_0_3:
-        raise TooNew(f"the label {SIDECAR_OF}", LEVEL_0_3)
+    FAMILY.checked(spec)
     check_group(view, spec)
 
 

@@ -30,7 +30,7 @@ from core.clock import MILLISECOND
 from core.errors import InvalidArgument
 from core.model.router_messages import RoutedService, RouteError, RouterSettings, RouterState, RouteServer
 from core.model.routes import Maintenance, Route
-from core.settings.passwords import as_configured, parse_users
+from core.settings.passwords import parse_users
 from core.settings.route_responses import MAX_PAGE
 from core.settings.routes import AUTO, H2C, HTTPS, MAX_CLUSTER_ROUTES, MAX_PATH, OFF, RATE
 from core.words import shortened
@@ -159,7 +159,7 @@ def layout_of(
         usable = [server for server in service.servers if _is_usable(server)]
         if len(usable) < len(service.servers):
             errors.append(RouteError(service.id, "a task has an invalid id or address, and gets no requests"))
-        for route in map(as_configured, service.routes):
+        for route in service.routes:
             if problem := _problem(route, by_host):
                 errors.append(_error(service.id, route, problem))
                 continue
@@ -326,7 +326,7 @@ def _fallbacks(state: RouterState, served: Mapping[str, Route]) -> dict[str, tup
     for service in state.services:
         if service.fallback is None:
             continue
-        for route in map(as_configured, service.fallback.routes):
+        for route in service.fallback.routes:
             usable = [item for item in service.fallback.servers if _is_usable(item) and _is_port(item.port_for(route))]
             if not usable or route.key not in served or not _admits_same_clients(route, served[route.key]):
                 continue

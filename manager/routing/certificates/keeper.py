@@ -6,7 +6,6 @@ from dataclasses import replace
 from core.clock import MILLISECOND, SECOND
 from core.errors import InvalidArgument
 from core.ids import IdSource
-from core.levels import LEVEL_0_3
 from core.model import Certificate, CertificateSpec, Gateway, Router, Secret, Service
 from core.model.certificates import ACME, INTERNAL, OWN, ROOT
 from core.settings.acme import directory_of
@@ -18,7 +17,6 @@ from manager.routing.certificates.pem import with_chain
 from manager.routing.certificates.secret_checks import bundle_of
 from manager.routing.settings import router_of
 from manager.state.store import Event, EventKind, Transaction, View
-from manager.state.store.level import level_of
 from manager.state.worklist import Timers, Worklist
 
 ROOT_SPEC = CertificateSpec(ROOT, issuer=INTERNAL)
@@ -63,8 +61,6 @@ class CertificateKeeper:
     def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
         for event in events:
             self._observe(tx, event)
-        if level_of(tx) < LEVEL_0_3:
-            return None
         self._names.extend(self._expiries.take_due(now))
         budget = 0 if now < self._paused_until <= now + MILLISECOND else _TURN_BUDGET
         while self._names and budget > 0:

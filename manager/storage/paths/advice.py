@@ -9,7 +9,7 @@ from core.settings.paths import SHARED, may_be_created
 from core.words import shortened
 from manager.finding import Code, Finding, Severity, Subject, SubjectKind
 from manager.rules.nodes import hostname_of, is_usable
-from manager.rules.paths import Use, admits, admits_all, checks_paths, is_checked, state_on, users_of, uses_of
+from manager.rules.paths import Use, admits, admits_all, is_checked, state_on, users_of, uses_of
 from manager.rules.tasks import example_task, suits_group
 from manager.state.store import View
 
@@ -152,10 +152,9 @@ def _on_missing(view: View, use: Use, path: HostPath) -> str:
     may_start_empty = use.options.creates and may_be_created(use.name)
     errors = (f"{hostname_of(node)} {state.error}" for node, state in states if state and state.error)
     if unknown and (may_start_empty or any(state and state.exists for _, state in states)):
-        cause = "does not report" if checks_paths(unknown[0]) else "needs a newer pyswarm to report"
-        why = next(errors, f"{hostname_of(unknown[0])} {cause} whether it has {use.name}")
+        why = next(errors, f"{hostname_of(unknown[0])} does not report whether it has {use.name}")
         return (
-            f"{why}, so the data may be there. Start, update or remove that node. To start with an empty folder, run "
+            f"{why}, so the data may be there. Start, upgrade or remove that node. To start with an empty folder, run "
             f"`{_adopt(path, 'NODE')} --create`"
         )
     missing = f"no node has {use.name}: create it on the nodes that should run the service, or remove the mount"

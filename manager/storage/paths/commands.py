@@ -5,7 +5,7 @@ from core.model import HostPath, HostPathSpec, Node, NodeState, Service, Service
 from core.settings.paths import MAX_PATHS, holds_data, is_everywhere
 from core.settings.socket_mounts import normal_path
 from manager.rules.nodes import hostname_of
-from manager.rules.paths import checks_paths, tasks_using, users_of, uses_of
+from manager.rules.paths import tasks_using, users_of, uses_of
 from manager.rules.tasks import host_of, is_live, was_placed
 from manager.state.store import Transaction, View, lookup
 
@@ -22,8 +22,6 @@ def adopt(tx: Transaction, new_id: str, spec: HostPathSpec) -> None:
     if tx.get(HostPath, new_id) is not None:
         return  # a repeated request
     name, node = normal_path(spec.name), lookup(tx, Node, spec.node)
-    if spec.creates and not checks_paths(node):
-        raise FailedPrecondition(f"{spec.node} has an earlier pyswarm: create the folder there, and leave out --create")
     uses = [use for use in users_of(tx, name) if use.means_one_folder]
     for task in tasks_using(tx, uses):
         other = tx.node(task.node_id)

@@ -9,7 +9,7 @@ from core.model import HostPath, Node, NodeState, PathKind, PathState, Volume
 from core.model.paths import is_lost, is_same
 from core.settings.paths import holds_data, may_be_created
 from manager.rules.nodes import hostname_of, is_usable
-from manager.rules.paths import Use, checks_paths, state_on, tasks_using, uses_of
+from manager.rules.paths import Use, state_on, tasks_using, uses_of
 from manager.rules.tasks import is_live, satisfies
 from manager.state.store import View
 from manager.storage.volumes.homes import may_have_written
@@ -21,7 +21,7 @@ _States = Mapping[str, PathState]
 def decide(view: View, path: HostPath, uses: Sequence[Use]) -> HostPath:
     """Return the path with what follows from the nodes' reports. `uses` must not be empty."""
     states = {node.id: state for node in view.nodes() if (state := state_on(node, path)) is not None}
-    silent = [node for node in view.nodes() if node.id not in states and checks_paths(node)]
+    silent = [node for node in view.nodes() if node.id not in states and node.description is not None]
     if not path.is_checked and any(node.status.state is NodeState.READY for node in silent):
         return path
     is_first = not path.is_checked
@@ -101,7 +101,7 @@ def _find_data(view: View, path: HostPath, uses: Sequence[Use], states: _States)
         # Only the history shows that a node which cannot report has the path.
         for task in filter(may_have_written, tasks_using(view, uses)):
             former = view.node(task.node_id)
-            if former is not None and former.id not in states and not (path.is_complete and checks_paths(former)):
+            if former is not None and former.id not in states and not path.is_complete:
                 return _on(path, former, PathState(kind=PathKind.CONTENT))
     return path
 
@@ -117,7 +117,7 @@ def _home(view: View, path: HostPath, uses: Sequence[Use], states: _States, foun
         home = view.node(running.pop())
         if running or home is None or (home.id in states and home not in found):
             return None
-    elif found and (has_content or _may_be_empty(view, path)):
+    elif found and (has_content or _may_be_empty(path)):
         home = _best(view, path, uses, found)
     else:
         return None
@@ -134,9 +134,9 @@ def _home(view: View, path: HostPath, uses: Sequence[Use], states: _States, foun
     return home if is_meant and is_possible else None
 
 
-def _may_be_empty(view: View, path: HostPath) -> bool:
+def _may_be_empty(path: HostPath) -> bool:
     """Return whether it is certain that no node has content."""
-    return path.is_complete and path.state.kind is not PathKind.CONTENT and all(map(checks_paths, view.nodes()))
+    return path.is_complete and path.state.kind is not PathKind.CONTENT
 
 
 def _best(view: View, path: HostPath, uses: Sequence[Use], nodes: Sequence[Node]) -> Node:

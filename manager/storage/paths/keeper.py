@@ -4,7 +4,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from core.ids import IdSource
-from core.model import Cluster, HostPath, HostPathSpec, Node, Service, Task, TaskSpec, TaskState
+from core.model import HostPath, HostPathSpec, Node, Service, Task, TaskSpec, TaskState
 from manager.orchestrator.moves import move_if_needed
 from manager.rules.nodes import node_changed
 from manager.rules.paths import changed_paths, tasks_using, users_of
@@ -31,7 +31,7 @@ class PathKeeper:
 
     def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
         for event in events:
-            self._observe(tx, event, now)
+            self._observe(tx, event)
         if any(map(node_changed, events)):
             self._names.extend(path.spec.name for path in tx.all(HostPath) if path.since)
         for _ in range(min(len(self._names), MAX_PATHS)):
@@ -41,7 +41,7 @@ class PathKeeper:
     def _add(self, specs: Iterable[TaskSpec]) -> None:
         self._names.extend(name for spec in specs for name in paths_in(spec))
 
-    def _observe(self, tx: Transaction, event: Event, now: int) -> None:
+    def _observe(self, tx: Transaction, event: Event) -> None:
         item, old = event.object, event.old
         if isinstance(item, Task):
             if item.spec.container.mounts and item.status.state is TaskState.RUNNING:
@@ -52,8 +52,6 @@ class PathKeeper:
             self._names.add(item.spec.name)
         elif isinstance(item, Node):
             self._names.extend(path.spec.name for path in changed_paths(tx, event))
-        elif isinstance(item, Cluster) and isinstance(old, Cluster) and item.level != old.level:
-            self.start(tx, now)
 
     def _process(self, tx: Transaction, name: str, now: int) -> None:
         stored, uses = tx.named(HostPath, name), users_of(tx, name)

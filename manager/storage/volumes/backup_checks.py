@@ -4,12 +4,10 @@ from dataclasses import replace
 
 from core.clock import SECOND
 from core.ids import IdSource
-from core.levels import LEVEL_0_4
 from core.model import BackupCheck, Node, NodeState, Role, Volume, VolumeJobKind
-from core.settings.volumes import BACKUP_CHECKS, RESTIC, settings_of
+from core.settings.volumes import RESTIC, settings_of
 from manager.rules.nodes import has_feature, hostname_of
 from manager.state.store import View
-from manager.state.store.level import level_of
 from manager.storage.volumes.homes import is_checked
 from manager.storage.volumes.runs import FIRST_RETRY, why_no_target
 from manager.storage.volumes.transfers import status_of, why_unsuitable
@@ -21,7 +19,7 @@ _LONGEST_RETRY = 3600 * SECOND
 
 def with_check(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[Volume, int | None]:
     """Return the volume after the next step of the check of its newest backup, and when (ns) the next one is due."""
-    if not volume.snapshots or volume.removed or level_of(view) < LEVEL_0_4:
+    if not volume.snapshots or volume.removed:
         return replace(volume, backup_check=BackupCheck()), None
     check, newest = volume.backup_check, volume.newest_snapshot.at
     if check.run_id:
@@ -80,4 +78,4 @@ def _is_manager(node: Node) -> bool:
 
 
 def _can_check(node: Node) -> bool:
-    return node.status.state is NodeState.READY and has_feature(node, RESTIC) and has_feature(node, BACKUP_CHECKS)
+    return node.status.state is NodeState.READY and has_feature(node, RESTIC)

@@ -20,16 +20,15 @@ from core.model import (
     VolumeTransfer,
 )
 from core.model.volumes import LATEST, STANDBY
-from core.settings.volumes import HOMES, RESTIC, RSYNC, check_labels, check_name, is_name, parse_min_keep, settings_of
+from core.settings.volumes import RESTIC, RSYNC, check_labels, check_name, is_name, parse_min_keep, settings_of
 from manager.rules import members
 from manager.rules.bindings import claimants, policy_of, present, users_of
-from manager.rules.nodes import has_feature, hostname_of, is_usable
+from manager.rules.nodes import hostname_of, is_usable
 from manager.rules.tasks import is_dead, is_live
 from manager.rules.teams import team_of
 from manager.state.store import Transaction, View, lookup
 from manager.storage.target_secrets import check_credentials
 from manager.storage.volumes import advice, homes, partners, runs, transfers
-from manager.storage.volumes.checks import check_label_levels
 
 _MAX_LABELS = 16_000
 _SNAPSHOT_ID = re.compile(r"[0-9a-f]{4,64}")
@@ -116,7 +115,6 @@ def _update(tx: Transaction, request: _Request) -> None:
     command = request.command
     volume = _stored(tx, command.name)
     check_labels(command.labels)
-    check_label_levels(tx, command.labels)
     kept = {key: value for key, value in volume.spec.labels.items() if key not in command.removed_labels}
     spec = replace(volume.spec, labels={**kept, **command.labels})
     if sum(len(key) + len(value) for key, value in spec.labels.items()) > _MAX_LABELS:
@@ -169,7 +167,7 @@ def _origin(view: View, node: Node, volume: Volume, copy_id: str) -> str:
     if node.status.state is not NodeState.READY:
         raise FailedPrecondition(f"{host} is not ready: start it first")
     if node.volumes is None:
-        raise FailedPrecondition(f"{host} has not reported its volumes: update pyswarm on that node")
+        raise FailedPrecondition(f"{host} has not reported its volumes yet: try again in a moment")
     copies = partners.set_aside_on(node, name)
     if copy_id:
         unnamed = (copy for copy in node.volumes.copies if copy.unnamed)
@@ -239,12 +237,11 @@ def _remove(tx: Transaction, request: _Request) -> None:
         listed = ", ".join(service.spec.name for service in users)
         raise FailedPrecondition(f"volume {name} is in use by {listed}: remove it from the services first")
     nodes = {node.id: node for node in (*tx.find(Node, "volume", name), tx.node(volume.node_id)) if node is not None}
-    able = [node for node in nodes.values() if node.status.state is NodeState.READY and has_feature(node, HOMES)]
+    able = [node for node in nodes.values() if node.status.state is NodeState.READY]
     if len(able) < len(nodes) and not command.force:
         listed = ", ".join(sorted(hostname_of(node) for node in nodes.values() if node not in able))
         raise FailedPrecondition(
-            f"volume {name} has data on {listed}, which is not ready or has an earlier version of pyswarm. "
-            "Add --force to leave the data there"
+            f"volume {name} has data on {listed}, which is not ready. Add --force to leave the data there"
         )
     if any(not is_dead(task) and tx.node(task.node_id) in able for task in claimants(tx, volume)):
         raise FailedPrecondition(f"a task that uses volume {name} is still stopping: try again in a moment")
@@ -426,7 +423,7 @@ def check_target(view: View, spec: BackupTargetSpec) -> None:
     secret = view.secret_by_name(spec.secret)
     if secret is None:
         raise NotFound(f"secret {spec.secret} not found: create it with a line like RESTIC_PASSWORD=...")
-    check_credentials(view, secret.spec.data)
+    check_credentials(secret.spec.data)
 
 
 def check_url(url: str) -> None:

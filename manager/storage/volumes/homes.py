@@ -18,9 +18,9 @@ from core.model import (
     VolumeRuns,
     VolumeSpec,
 )
-from core.settings.volumes import HOMES, BackupState, Policy
+from core.settings.volumes import BackupState, Policy
 from manager.rules.bindings import Binding, present, slots_using, tasks_using
-from manager.rules.nodes import has_feature, hostname_of, is_usable
+from manager.rules.nodes import hostname_of, is_usable
 from manager.rules.tasks import in_order, is_live, was_rejected_by_manager
 from manager.state.store import View
 
@@ -59,9 +59,9 @@ def search(view: View, service: Service, binding: Binding) -> Found:
         home, *others = _nodes(view, [running[0][0], *writers])
         return Found(home, tuple(others))
     for node in view.nodes():
-        if node.volumes is None and node.status.state is NodeState.READY and has_feature(node, HOMES):
+        if node.volumes is None and node.status.state is NodeState.READY:
             return Found(silent=node)
-    # Nodes of earlier versions report no volumes. Only the task history shows that they have one.
+    # If a node that is not ready has never reported its volumes, only the task history shows that it has one.
     recent = _nodes(view, list(reversed(in_order(task for task, _ in started))))
     copies = {node.id: node for node in recent if node.volumes is None}
     copies |= {node.id: node for node, _ in present(view, name)}

@@ -4,7 +4,6 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from core.ids import IdSource
-from core.levels import LEVEL_0_3
 from core.model import (
     Cluster,
     LocalState,
@@ -38,7 +37,6 @@ from manager.rules.sidecars import main_task_of
 from manager.rules.tasks import holds_slot, is_live, neighbours, spec_changed, successor
 from manager.rules.update_order import is_safe
 from manager.state.store import Event, EventKind, Transaction, View
-from manager.state.store.level import level_of
 from manager.state.worklist import Timers, Worklist
 from manager.stops.gate import stop
 from manager.storage.volumes import backup_checks, homes, recovery, reported_partners, runs, standby_copies, transfers
@@ -68,8 +66,6 @@ class VolumeKeeper:
         return now
 
     def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
-        if level_of(tx) < LEVEL_0_3:
-            return None
         for event in events:
             if not isinstance(event.object, Task) or event.object.spec.container.mounts:
                 self._observe(tx, event, now)
@@ -89,7 +85,7 @@ class VolumeKeeper:
         return now
 
     def _check_all(self, view: View) -> None:
-        self._services.extend(service.id for service in view.services() if can_bind(view, service))
+        self._services.extend(service.id for service in view.services() if can_bind(service))
         self._volumes.extend(volume.id for volume in view.all(Volume))
 
     def _observe(self, tx: Transaction, event: Event, now: int) -> None:
@@ -104,14 +100,14 @@ class VolumeKeeper:
                 self._tasks.extend(task.id for task, _ in tasks_using(tx, item.spec.name) if is_live(task))
                 self._tasks.extend(task.id for task in claimants(tx, item) if is_live(task))
         elif isinstance(item, Service):
-            if spec_changed(event) and can_bind(tx, item):
+            if spec_changed(event) and can_bind(item):
                 self._services.add(item.id)
         elif isinstance(item, Release):
             self._release_changed(tx, item)
         elif isinstance(item, Node):
             if node_changed(event) or (isinstance(old, Node) and old.volumes is not item.volumes):
                 self._volumes.extend(volume.id for volume in volumes_of_node(tx, item.id))
-        elif isinstance(item, Cluster) and isinstance(old, Cluster) and _defaults(old) != _defaults(item):
+        elif isinstance(item, Cluster) and isinstance(old, Cluster) and _placement(old) != _placement(item):
             self._check_all(tx)
 
     def _release_changed(self, view: View, release: Release) -> None:
@@ -121,7 +117,7 @@ class VolumeKeeper:
         services = list(services_of(view, release.stack).values())
         for backup in release.backups:
             services += users_of(view, backup.volume)
-        self._services.extend(service.id for service in services if can_bind(view, service))
+        self._services.extend(service.id for service in services if can_bind(service))
 
     def _task_changed(self, tx: Transaction, task: Task, old: Task | None, now: int) -> None:
         for claim in task.volumes:
@@ -131,7 +127,7 @@ class VolumeKeeper:
         service = tx.service(task.service_id)
         if service is not None and task.status.state is TaskState.ASSIGNED:
             self._volumes.extend(transfers.protect_writes_of(tx, service, task, now))
-        if old is None or service is None or not can_bind(tx, service):
+        if old is None or service is None or not can_bind(service):
             return
         if task.desired_state is TaskState.REMOVE is not old.desired_state and size_of(tx, service) == 1:
             self._services.add(service.id)  # the last replica keeps the volume of its node
@@ -259,10 +255,6 @@ def _release_waits_for(view: View, volume: Volume) -> bool:
     return any(volume.spec.name in pending_backups(release) for release in view.all(Release))
 
 
-def _defaults(cluster: Cluster) -> tuple[int, str]:
-    return cluster.level, cluster.spec.volume_placement
-
-
 def _binds_otherwise(old: Volume, new: Volume) -> bool:
     return (old.node_id, old.generation, old.labels) != (new.node_id, new.generation, new.labels)
 
@@ -329,3 +321,7 @@ def _after_removals(view: View, volume: Volume) -> Volume:
         if status.is_done or view.node(removal.node_id) is None:
             volume = replace(volume, removals=tuple(other for other in volume.removals if other is not removal))
     return volume
+
+
+def _placement(cluster: Cluster) -> str:
+    return cluster.spec.volume_placement

@@ -3,7 +3,6 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from core.levels import LEVEL_0_5
 from core.model import (
     BackupTarget,
     Node,
@@ -17,7 +16,7 @@ from core.model import (
 )
 from core.model.volumes import INCOMING, LATEST, STANDBY
 from core.settings.labels import TEAM
-from core.settings.volumes import BACKUP, BACKUP_BEFORE, own_labels, parse_min_keep, settings_of
+from core.settings.volumes import BACKUP_BEFORE, own_labels, settings_of
 from manager.rules.bindings import tasks_using, users_of
 from manager.rules.paths import orders_of
 from manager.rules.stopped import is_stopped
@@ -102,9 +101,6 @@ def _backup_job(view: View, volume: Volume) -> VolumeJob:
         min_keep=min_keep_of(view, volume.backup.place, volume.spec.name),
         keeps_all=volume.backup.follows_restore and not volume.backup.failures,  # a retry may need to make room
     )
-    if parse_min_keep(job.min_keep) and _is_before_0_5(view, volume.node_id):
-        # The node would ignore the minimum. Without the plan, it deletes nothing.
-        job = replace(job, labels={key: value for key, value in job.labels.items() if key != BACKUP})
     if BACKUP_BEFORE in job.labels and _is_at_rest(view, volume.spec.name):  # no task could run the command
         job = replace(job, labels={key: value for key, value in job.labels.items() if key != BACKUP_BEFORE})
     return _with_repository(view, job, volume.backup.place, volume.spec.name)
@@ -114,11 +110,6 @@ def _is_at_rest(view: View, name: str) -> bool:
     """Return whether the volume has no task because a service is stopped."""
     has_task = any(is_live(task) for task, _ in tasks_using(view, name))
     return not has_task and any(is_stopped(view, service) for service in users_of(view, name))
-
-
-def _is_before_0_5(view: View, node_id: str) -> bool:
-    node = view.node(node_id)
-    return node is not None and node.description is not None and node.description.level < LEVEL_0_5
 
 
 def _job(view: View, run_id: str, volume: Volume, kind: VolumeJobKind) -> VolumeJob:
@@ -176,8 +167,6 @@ def _from_own_backups(view: View, job: VolumeJob, transfer: VolumeTransfer) -> V
     job = replace(job, tag=_own_tag(source))
     if not source.snapshots:
         return job
-    if _is_before_0_5(view, transfer.to_node):  # the node would take the newest snapshot of any cluster
-        job = replace(job, snapshot=source.newest_snapshot.id)
     return replace(job, data_at=source.newest_snapshot.at)
 
 

@@ -8,16 +8,13 @@ from contextlib import suppress
 
 from core.clock import SECOND
 from core.errors import FailedPrecondition, InvalidArgument, NotFound
-from core.levels import LEVEL_0_5
 from core.model import BackupSnapshot, CopyKind, Node, Volume, VolumeAction, VolumeCommand, VolumeCopy, VolumeRuns
 from core.model.volumes import LATEST, STANDBY
 from core.settings.retention import MAX_SNAPSHOTS
-from core.settings.volumes import PARTNERS, BackupMode, Settings, settings_of
+from core.settings.volumes import BackupMode, Settings, settings_of
 from manager.rules.bindings import used_together, users_of
-from manager.rules.nodes import has_feature
 from manager.rules.teams import team_of
 from manager.state.store import View, lookup
-from manager.state.store.level import level_of
 from manager.storage.volumes import advice
 
 _SAME_CHANGE = 5 * SECOND
@@ -41,13 +38,9 @@ def standby_terms(settings: Settings) -> object:
     return settings.standby.node if settings.standby is not None else None
 
 
-def is_supported(view: View, node: Node | None) -> bool:
-    return node is not None and has_feature(node, PARTNERS) and level_of(view) >= LEVEL_0_5
-
-
 def of_copies(view: View, volume: Volume, terms: Terms, planned: Groups = ()) -> list[Volume]:
     """Return the volume's partners for its next backup or standby copy."""
-    if not is_supported(view, view.node(volume.node_id)):
+    if view.node(volume.node_id) is None:
         return []
     own = terms(settings_of(volume.labels))
     return [other for other in _candidates(view, volume, terms, planned) if terms(settings_of(other.labels)) == own]

@@ -8,7 +8,6 @@ from typing import NamedTuple
 from core.clock import SECOND
 from core.docker.project_files import CONTENT_LABEL
 from core.known_software import software_of
-from core.levels import LEVEL_0_3
 from core.model import (
     CopyKind,
     Node,
@@ -42,7 +41,6 @@ from manager.rules.mounts import Mounted, has_named_volumes, mounted_by
 from manager.rules.nodes import hostname_of, is_silent, name_of_node
 from manager.rules.tasks import is_live
 from manager.state.store import View
-from manager.state.store.level import level_of
 from manager.storage.volumes import advice, homes, partners, recovery, transfers
 from manager.storage.volumes.placement import WAITS
 from manager.storage.volumes.runs import Plan, is_overdue, why_no_target
@@ -201,7 +199,7 @@ def of_service(view: View, service: Service, now: int) -> list[str]:
 
 
 def of_tasks(view: View, service: Service, live: Iterable[Task], now: int) -> list[Problem]:
-    if not has_named_volumes(service.spec.task) or level_of(view) < LEVEL_0_3:
+    if not has_named_volumes(service.spec.task):
         return []
     found: dict[str, Problem] = {}
     for task in sorted(live, key=lambda task: (task.slot, task.id)):
@@ -319,8 +317,6 @@ def of_spec(view: View, spec: ServiceSpec) -> list[str]:
     service = _as_service(view, spec)
     if not has_named_volumes(spec.task):
         return []
-    if level_of(view) < LEVEL_0_3:
-        return ["volumes do not stay with their tasks until all managers have this version of pyswarm"]
     found = [text for mounted in mounted_by(service, 1) for text in _of_mount(view, service, mounted)]
     found += _on_separate_copies(view, service)
     if has_order_start_first(view, service) and (names := exclusive_after_update(view, service)):
@@ -378,7 +374,7 @@ def _of_mount(view: View, service: Service, mounted: Mounted) -> Iterator[str]:
         return
     if volume is None and (settings.backup or settings.standby):
         yield f"volume {name} gets no backups and no standby copy, because it is not bound to one node"
-    if can_bind(view, service) and policy_of(view, labels) is not Policy.ANY:
+    if can_bind(service) and policy_of(view, labels) is not Policy.ANY:
         yield from _why_unbound(view, service, mounted)
 
 
@@ -392,7 +388,7 @@ def _effective_labels(mounted: Mounted, volume: Volume | None) -> Mapping[str, s
 def _is_bound(view: View, service: Service, mounted: Mounted) -> bool:
     if mounted.is_per_slot:
         slot = 1
-    elif can_bind(view, service):
+    elif can_bind(service):
         slot = max(size_of(view, service), 1)  # the last slot
     else:
         return False
@@ -422,7 +418,7 @@ def plan_of(view: View, spec: ServiceSpec) -> list[str]:
     """Describe where the bound volumes of a service with this spec are."""
     service = _as_service(view, spec)
     by_name: dict[str, str] = {}
-    if can_bind(view, service):
+    if can_bind(service):
         last_slot = min(size_of(view, service), _MOST)
         for slot in range(1, last_slot + 1):
             for binding in bindings_of(view, service, slot):
@@ -459,7 +455,7 @@ def objections_to(view: View, service: Service, task: Task, node_id: str) -> tup
     """Return why its volumes keep a task from the node. A task without a slot stands for the service's next task."""
     size = size_of(view, service)
     slot = task.slot or (size + 1 if has_slot_volumes(view, service) else max(size, 1))
-    bindings = bindings_of(view, service, slot, task.spec) if can_bind(view, service) else []
+    bindings = bindings_of(view, service, slot, task.spec) if can_bind(service) else []
     volumes = (binding.volume for binding in bindings if binding.volume is not None and binding.policy.waits)
     elsewhere = [volume for volume in volumes if volume.has_data and volume.node_id not in ("", node_id)]
     reasons = tuple(f"volume {volume.spec.name} is on {volume.hostname}" for volume in elsewhere)

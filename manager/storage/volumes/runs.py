@@ -240,8 +240,7 @@ def with_standby(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
         runs = started(runs, ids(), now)
         try:
             node = _standby_node(view, volume, others, plan)
-            names = partners.names_of(others) if partners.is_supported(view, node) else ()
-            runs = replace(_on_node(runs, node.id, hostname_of(node)), partners=names)
+            runs = replace(_on_node(runs, node.id, hostname_of(node)), partners=partners.names_of(others))
         except PyswarmError as refusal:
             runs = finished(runs, VolumeJobStatus(error=refusal.message), now)
         due = _due_time(view, volume, runs, plan, now)

@@ -5,7 +5,6 @@ from dataclasses import replace
 
 from core.clock import SECOND
 from core.errors import FailedPrecondition
-from core.levels import LEVEL_0_5
 from core.model import (
     Availability,
     Node,
@@ -20,7 +19,7 @@ from core.model import (
 )
 from core.model.volumes import INCOMING
 from core.settings.stops import StopReason
-from core.settings.volumes import HOMES, RSYNC
+from core.settings.volumes import RSYNC
 from manager.rules import members
 from manager.rules.bindings import claimants, leaves_with_drain, moving_together, tasks_using, users_of
 from manager.rules.mounts import mounted_by
@@ -29,7 +28,6 @@ from manager.rules.tasks import example_task, is_dead, is_live
 from manager.rules.teams import is_open_to
 from manager.scheduler.fits import objections_on
 from manager.state.store import Transaction, View
-from manager.state.store.level import level_of
 from manager.stops.gate import why_users_must_stay
 from manager.stops.guards import Awaited, Wait
 from manager.storage.volumes import advice
@@ -179,8 +177,6 @@ def other_users(view: View, volume: Volume, node: Node) -> Iterator[str]:
 
 def missing_feature(node: Node, feature: str) -> str:
     """Return what to do if the node lacks the feature; else an empty string."""
-    if not has_feature(node, HOMES):
-        return "update pyswarm on that node"
     return "" if has_feature(node, feature) else f"install {feature} on that node, such as with `apt install {feature}`"
 
 
@@ -393,7 +389,7 @@ def _arrived(view: View, volume: Volume, transfer: VolumeTransfer, now: int) -> 
     arrived = next_generation(volume, view.node(transfer.to_node), has_data=True, origin=INCOMING)
     if transfer.is_move:
         return replace(arrived, moved_from=volume.node_id)
-    if not volume.awaits_restore and level_of(view) >= LEVEL_0_5:  # a recovery restores the newest backup
+    if not volume.awaits_restore:  # a recovery restores the newest backup
         backup = replace(arrived.backup, follows_restore=True, failures=0)
         arrived = replace(arrived, restored_at=now, backup=backup)
     return replace(arrived, left=None)

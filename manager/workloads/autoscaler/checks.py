@@ -4,7 +4,6 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from core.errors import InvalidArgument
-from core.levels import LEVEL_0_3
 from core.limits import MAX_REPLICAS
 from core.model import Service, ServiceMode, ServiceSpec
 from core.settings.autoscale import FAMILY, LABEL, MEMORY_WARNING, Autoscale, Metric
@@ -16,21 +15,18 @@ from core.settings.volumes import PLACEMENT, Policy
 from manager.rules.bindings import bindings_of, can_bind, own_slots
 from manager.rules.tasks import replicas_of
 from manager.state.store import View
-from manager.state.store.level import TooNew, level_of
 from manager.workloads.autoscaler.decision import idle_loads
 
 
 def check_autoscale(view: View, spec: ServiceSpec, service: Service | None) -> None:
     """Raise InvalidArgument for autoscaling labels that are malformed, or that cannot work with the rest of `spec`.
 
-    Raise TooNew while a manager would ignore the labels. `service` is the stored service; None for a new one.
+    `service` is the stored service; None for a new one.
     """
     if (settings := FAMILY.checked(spec)) is None:
         return
     if reason := _obstacle(spec, settings) or _bound_volume(view, spec, settings, service):
         raise InvalidArgument(f"service {spec.name} cannot be autoscaled, because {reason}")
-    if level_of(view) < LEVEL_0_3:
-        raise TooNew(f"label {LABEL}", LEVEL_0_3)
 
 
 def autoscale_warnings(spec: ServiceSpec, before: Service | None, after: Service) -> Iterator[str]:
@@ -88,7 +84,7 @@ def _obstacle_to_targets(spec: ServiceSpec, settings: Autoscale) -> str:
 def _bound_volume(view: View, spec: ServiceSpec, settings: Autoscale, stored: Service | None) -> str:
     """Check the service at its minimum, because a volume that all tasks mount is bound while there is one replica."""
     service = replace(stored or Service(), spec=replace(spec, replicas=settings.minimum))
-    if not can_bind(view, service):
+    if not can_bind(service):
         return ""
     bindings = (binding for slot in {1, *own_slots(view, service)} for binding in bindings_of(view, service, slot))
     if name := min((binding.mounted.name for binding in bindings if binding.is_owner), default=""):

@@ -5,7 +5,6 @@ from dataclasses import dataclass, replace
 from statistics import fmean
 
 from core.clock import SECOND
-from core.levels import LEVEL_0_3
 from core.model import AutoscaleStep, NodeState, Service, Task, TaskState
 from core.model.autoscale import AutoscaleStatus, Load
 from core.settings.autoscale import READY_AFTER, Autoscale, Hold, Metric
@@ -17,7 +16,6 @@ from manager.rules.clients import has_active_version, is_switching
 from manager.rules.conditions import RUNS, condition_of
 from manager.rules.tasks import counts_as_running, is_live, replicas_of
 from manager.state.store import Event, Transaction, View
-from manager.state.store.level import level_of
 from manager.state.store.transaction import PENDING
 from manager.state.worklist import Worklist
 from manager.workloads.autoscaler.decision import Observation, Reading, Window, decide, idle_loads
@@ -71,7 +69,7 @@ class Autoscaler:
     def _process(self, tx: Transaction, service_id: str, now: int) -> int:
         """Decide about one service. Return the number of its live tasks."""
         service = tx.service(service_id)
-        settings = settings_of(service.spec).autoscale if service is not None and level_of(tx) >= LEVEL_0_3 else None
+        settings = settings_of(service.spec).autoscale if service is not None else None
         if service is None or settings is None:
             self._memories.pop(service_id, None)
             self._readings.statuses.pop(service_id, None)

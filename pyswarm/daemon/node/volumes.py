@@ -8,8 +8,7 @@ from contextlib import AbstractAsyncContextManager
 from core.clock import WallClock
 from core.faults import keep_all_running
 from core.model import Task, VolumeJobKind, VolumeOrders
-from core.settings.paths import PATHS
-from core.settings.volumes import BACKUP_CHECKS, HOMES, PARTNERS, RESTIC, RSYNC
+from core.settings.volumes import RESTIC, RSYNC
 from pyswarm.daemon.node.state import StateDir
 from worker.bulk.port import BulkPort
 from worker.executor.backend import Backend
@@ -64,8 +63,7 @@ class VolumeServices:
 
     @property
     def features(self) -> tuple[str, ...]:
-        programs = filter(shutil.which, (RSYNC, RESTIC))
-        return (HOMES, PATHS, BACKUP_CHECKS, PARTNERS, *programs)
+        return tuple(filter(shutil.which, (RSYNC, RESTIC)))
 
     @property
     def homes(self) -> tuple[str, ...]:

@@ -1,13 +1,11 @@
 """The commands that could delete backups, lock them, or restore those of another cluster."""
 
 import json
-from base64 import b64encode
 from dataclasses import replace
 
 import pytest
 
 from core.clock import SECOND
-from core.levels import LEVEL, LEVEL_0_4
 from core.model import BackupSnapshot, BackupTarget, Mount, MountType, Volume, VolumeAction, VolumeJobKind, VolumeRuns
 from core.settings.volumes import BACKUP
 from manager.storage.volumes.orders import orders_for
@@ -26,7 +24,6 @@ secrets:
 async def agents(cluster) -> VolumeAgents:
     """The volume `data` has a backup of each of ten days on `nas`; the id of the newest is aaaa0000."""
     agents = await run_database(cluster, Mount(type=MountType.VOLUME, source="data", target="/data"))
-    await set_level(agents, LEVEL)
     await agents.command(VolumeAction.UPDATE, labels={BACKUP: "nas keep=30"})
     now, tag = cluster.clock.now(), volume_of(agents).data_tag
     history = tuple(BackupSnapshot(f"aaaa000{age}", now - age * DAY, tag=tag) for age in reversed(range(10)))
@@ -36,10 +33,6 @@ async def agents(cluster) -> VolumeAgents:
 
 def volume_of(agents: VolumeAgents) -> Volume:
     return agents.cluster.store.named(Volume, "data")
-
-
-async def set_level(agents: VolumeAgents, level: int) -> None:
-    await agents.change("w1", description=replace(agents["w1"].description, level=level))
 
 
 def job_of(agents: VolumeAgents, kind: VolumeJobKind):
@@ -69,8 +62,6 @@ async def test_second_cluster_is_reported_and_its_snapshots_are_not_restored(pys
     assert "aaaa0000" in started.stdout
     job = job_of(agents, VolumeJobKind.RESTORE)
     assert (job.tag, job.data_at) == (own.tag, own.at)
-    await set_level(agents, LEVEL_0_4)
-    assert job_of(agents, VolumeJobKind.RESTORE).snapshot == own.id
 
 
 async def test_shorter_history_is_announced(pyswarm, agents):
@@ -97,8 +88,6 @@ async def test_minimum_outlasts_keep_until_it_is_lowered(pyswarm, agents):
     await agents.command(VolumeAction.BACKUP)
     job = job_of(agents, VolumeJobKind.BACKUP)
     assert (job.min_keep, job.labels[BACKUP]) == ("7d", "nas keep=1")
-    await set_level(agents, LEVEL_0_4)
-    assert BACKUP not in job_of(agents, VolumeJobKind.BACKUP).labels
     await agents.follow_orders(snapshots=volume_of(agents).snapshots)
     assert "deletes 6 more snapshots" in (await pyswarm("volume", "target", "update", "--min-keep=off", "nas")).stderr
 
@@ -110,11 +99,9 @@ async def test_minimum_outlasts_keep_until_it_is_lowered(pyswarm, agents):
         ("RESTIC_PASSWORD=x # hunter2", "would lock its backups"),
         ("AWS_ACCESS_KEY_ID=hunter2", "add a line RESTIC_PASSWORD"),
         ("RESTIC_PASSWORD=x\nSSH_KEY=/root/.ssh/hunter2", "base64 -w0"),
-        (f"RESTIC_PASSWORD=x\nSSH_KEY={b64encode(b'PRIVATE KEY').decode()}", "need pyswarm 0.5: first update"),
     ],
 )
 async def test_secret_update_cannot_lock_the_backups(data, message, pyswarm, agents, cluster):
-    await set_level(agents, LEVEL_0_4)
     refused = await pyswarm.run("secret", "update", "keys", "-", stdin=data)
     assert refused.exit == 1
     assert message in refused.stderr

@@ -6,7 +6,6 @@ from typing import Any
 
 import pytest
 
-from core.levels import LEVEL
 from core.model import AcmeAccount, AcmeSettings, Router, RouterSpec
 from core.settings.routes import ROUTER_NAME
 from manager.routing.settings import change_router, router_of, router_service
@@ -21,8 +20,6 @@ ROUTE = ("--label", "pyswarm.route.1.host=a.test", "--label", "pyswarm.route.1.p
 @pytest.fixture
 async def routed(cluster: MemoryCluster, docker) -> MemoryCluster:
     """A cluster whose router runs."""
-    (node,) = cluster.nodes.values()
-    await cluster.write(lambda tx: tx.change(node, description=replace(node.description, level=LEVEL)))
     await cluster.write(lambda tx: change_router(tx, spec=RouterSpec(image="haproxy:3")))
     await docker("service", "create", "-d", "--no-resolve-image", "--name", "web", *ROUTE, "busybox")
     return cluster

@@ -80,11 +80,10 @@ async def test_api_refuses_unknown_and_invalid_options(session, cluster: MemoryC
 
 
 async def test_task_waits_for_a_node_with_all_that_it_needs(pyswarm: PyswarmCli, cluster: MemoryCluster):
-    await describe_nodes(cluster, level=4, platform=Platform("x86_64", "linux"))
+    await describe_nodes(cluster, platform=Platform("x86_64", "linux"))
     await pyswarm(*CREATE, "--runtime=runsc", "--gpus=all", "--platform=linux/arm64/v8", "nginx")
     for reason, remedy in (
         ("the image is for linux/arm64", {"platform": Platform("aarch64", "linux")}),
-        ("its version of pyswarm does not support an option", {"level": 5}),
         ("its engine offers no GPUs", {"engine_features": ("gpu",)}),
         ("its engine has no runtime runsc", {"engine_features": ("gpu", "runtime runsc")}),
     ):

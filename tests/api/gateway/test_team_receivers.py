@@ -1,6 +1,5 @@
 """A team's receiver gets only that team's problems."""
 
-from core.levels import LEVEL_0_4
 from core.model import NodeState, NodeStatus, Notifier
 from manager.notifications import damping
 from pyswarm.daemon.leader.notifications import Notifications
@@ -39,12 +38,10 @@ async def test_receiver_of_a_team_gets_no_other_problems(gateway, cluster, pyswa
     assert "pyswarm notify rm chat" in (await pyswarm.run("team", "rm", "shop")).stderr
 
 
-async def test_receiver_needs_a_team_that_all_managers_can_store(gateway, cluster, pyswarm) -> None:
+async def test_receiver_needs_an_existing_team(gateway, pyswarm) -> None:
     with web_hook() as receiver:
         add = ("notify", "add", "chat", receiver.url)
         assert "there is no team" in (await pyswarm.run(*add, "--team=shops")).stderr
-        await cluster.write(lambda tx: tx.change(cluster.cluster, level=LEVEL_0_4))
-        assert "version 0.5 on all managers" in (await pyswarm.run(*add, "--team=shop")).stderr
 
 
 async def test_service_that_is_removed_during_a_check_stops_no_messages(gateway, cluster, pyswarm, monkeypatch) -> None:

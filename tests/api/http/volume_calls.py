@@ -8,7 +8,7 @@ from typing import Any
 import aiohttp
 
 from core.model import Node, NodeVolumes, Volume
-from core.settings.volumes import HOMES, RESTIC, RSYNC
+from core.settings.volumes import RESTIC, RSYNC
 from tests.support.memory.memory_cluster import MemoryCluster
 
 VOLUMES, TARGETS = "/pyswarm/volumes", "/pyswarm/backup-targets"
@@ -54,7 +54,7 @@ class Api:
 
     async def add_node(self, hostname: str) -> None:
         node = await self.cluster.add_node(hostname)
-        description = replace(node.description, volume_features=(HOMES, RSYNC, RESTIC), version="0.3.0")
+        description = replace(node.description, volume_features=(RSYNC, RESTIC), version="0.3.0")
         await self.change(self.node(hostname), description=description, volumes=NodeVolumes())
 
     async def report(self, hostname: str, **fields: Any) -> None:

@@ -1,11 +1,9 @@
 """The jobs that `stack run` creates. The cluster in memory completes them at once; tests/e2e has real commands."""
 
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from core.levels import LEVEL
 from core.model import RestartCondition, Service, ServiceSpec
 from manager.networks.network_entries import entries_of
 from manager.state.store import EventKind
@@ -36,8 +34,6 @@ secrets: {key: {file: compose.yaml}}
 @pytest.fixture
 async def jobs(pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path, monkeypatch) -> list[ServiceSpec]:
     """Deploy the stack shop from the current folder. Return a list that gets the specs of later services."""
-    (node,) = cluster.nodes.values()
-    await cluster.write(lambda tx: tx.update(replace(node, description=replace(node.description, level=LEVEL))))
     (tmp_path / "shop").mkdir()
     (tmp_path / "shop/compose.yaml").write_text(FILE)
     monkeypatch.chdir(tmp_path / "shop")

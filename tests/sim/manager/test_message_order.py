@@ -13,7 +13,6 @@ from random import Random
 from core.docker.images import reference_of
 from core.model import ImageStatus, LocalVolume, NodeImages, NodeVolumes, TaskState, Volume, VolumeSpec
 from core.model.router_messages import RouterTraffic, RouteTraffic
-from core.settings.volumes import HOMES
 from core.transport.batching import unbatch
 from manager.dispatcher import DispatcherServicer
 from proto import dispatcher_pb2 as pb
@@ -60,7 +59,7 @@ the router stops
 
 
 class ObedientVolumes:
-    features = (HOMES,)
+    features = ()
 
     def offer(self, orders, send) -> None:
         send(NodeVolumes(tuple(LocalVolume(home.name) for home in orders.homes)))

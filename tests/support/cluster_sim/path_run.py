@@ -20,7 +20,6 @@ from core.model import (
     Task,
     UpdateOrder,
 )
-from core.settings.paths import PATHS
 from manager.orchestrator.update_status import is_unfinished
 from tests.support.cluster_sim.agent import SimAgent
 from tests.support.cluster_sim.failures import Failures, end_failures
@@ -49,7 +48,6 @@ class PathAgent(VolumeAgent):
         self.folders: dict[str, set[int]] = {}
         self._network = network
         agent.volumes = self
-        agent.description = replace(agent.description, volume_features=(PATHS,))
 
     def _check(self) -> None:
         self._is_due = False

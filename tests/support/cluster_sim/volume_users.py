@@ -5,7 +5,6 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from core.errors import AlreadyExists, FailedPrecondition, NotFound
-from core.levels import LEVEL
 from core.model import (
     Availability,
     BackupTarget,
@@ -75,7 +74,7 @@ class VolumeUsers(Users):
 
     def _set_up(self, tx: Transaction) -> None:
         default = replace(tx.cluster.spec, volume_placement=self._rng.choice(self._policies).value)
-        tx.update(replace(tx.cluster, spec=default, level=LEVEL))
+        tx.update(replace(tx.cluster, spec=default))
         secrets_and_configs.create(tx, "keys", SecretSpec("keys", data=b"RESTIC_PASSWORD=secret"))
         for name, url in _TARGETS.items():
             tx.create(BackupTarget(name, spec=BackupTargetSpec(name, url=url, secret="keys")))

@@ -12,7 +12,7 @@ from random import Random
 from core.clock import MILLISECOND, SECOND
 from core.model import BackupSnapshot, GenericResource, Node, NodeDescription, NodeState, Resources, Task, TaskState
 from core.model.tunnels import WIREGUARD
-from core.settings.volumes import BACKUP_CHECKS, HOMES, PARTNERS, RESTIC, RSYNC
+from core.settings.volumes import RESTIC, RSYNC
 from manager.dispatcher.nodes import Machine, register, set_state
 from manager.rules.ingress_network import create_ingress_network
 from manager.state.store import Commit, EventKind
@@ -57,7 +57,7 @@ class World:
         self.volume_rules = VolumeRules(self)
         self.repositories: dict[str, dict[BackupSnapshot, frozenset[int]]] = {}
         """The rows of each backup."""
-        self._features = (HOMES, RSYNC, RESTIC, BACKUP_CHECKS, PARTNERS) if has_volumes else ()
+        self._features = (RSYNC, RESTIC) if has_volumes else ()
         self._serial = count()
         self._events: list[tuple[int, int, Callable[[], None]]] = []
         self.cluster.write(lambda tx: create_ingress_network(tx, self.cluster.new_id()))

@@ -32,7 +32,7 @@ async def put(world: ControlWorld, name: str, **fields: object) -> Node:
         "platform": Platform("x86_64", "linux"),
         "resources": Resources(4 * 10**9, 8 * GIB),
     }
-    for part in ("resources", "plugins", "engine_labels", "network_features", "network_problems", "level"):
+    for part in ("resources", "plugins", "engine_labels", "network_features", "network_problems"):
         if part in fields:
             description[part] = fields.pop(part)
     spec = {part: fields.pop(part) for part in ("labels", "availability") if part in fields}

@@ -24,6 +24,7 @@ from core.model import (
     NodeSpec,
     NodeState,
     NodeStatus,
+    NodeVolumes,
     Platform,
     Plugin,
     Release,
@@ -137,6 +138,7 @@ class MemoryCluster:
             role=role,
             description=replace(DESCRIPTION, hostname=hostname),
             status=NodeStatus(NodeState.READY, addr=f"10.231.0.{len(self.nodes) + 1}"),
+            volumes=NodeVolumes(),
         )
         await self.replicator.update(lambda tx: tx.create(node))
         return self.nodes[node.id]

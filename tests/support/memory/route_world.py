@@ -5,7 +5,6 @@ from typing import Any
 
 from core.clock import SECOND
 from core.ids import new_id
-from core.levels import LEVEL
 from core.model import (
     Certificate,
     CertificateSpec,
@@ -39,8 +38,7 @@ class RouteWorld(ControlWorld):
     async def start(self) -> None:
         self.clock.advance(1000 * DAY)
         for name in ("w1", "w2"):
-            node = await put(self, name, network_features=("overlay",))
-            await self.edit(type(node), node.id, description=replace(node.description, level=LEVEL))
+            await put(self, name, network_features=("overlay",))
         task = TaskSpec(ContainerSpec(image="haproxy"), runtime=ROUTER_RUNTIME)
         ports = (ingress(443, 8443),)
         spec = make_spec(ROUTER_NAME, task=task, ports=ports, replicas=1)

@@ -3,7 +3,6 @@
 from dataclasses import replace
 from typing import Any, Self
 
-from core.levels import LEVEL
 from core.model import EndpointSpec, PortConfig, Role, Service, ServiceSpec
 from core.model.routes import Route
 from core.settings.routes import route_labels
@@ -22,7 +21,7 @@ class RouterCluster(SmallCluster):
         self.write(lambda tx: create_ingress_network(tx, "ingress"))
         for number in range(nodes):
             node = make_node(f"node-{number}")
-            description = replace(node.description, level=LEVEL, network_features=("overlay",))
+            description = replace(node.description, network_features=("overlay",))
             self.put_node(replace(node, description=description, role=Role.MANAGER if number < managers else node.role))
         if has_image:
             self.make_image("2.6.12")

@@ -31,8 +31,8 @@ INGRESS = Network("ing", spec=NetworkSpec("ingress", ingress=True), vni=4098, su
 SHOP = Route("shop.test", port=80)
 
 
-def routing_node(node_id: str, state: NodeState = NodeState.READY, level: int = 5) -> Node:
-    description = NodeDescription(node_id, network_features=("overlay",), level=level)
+def routing_node(node_id: str, state: NodeState = NodeState.READY) -> Node:
+    description = NodeDescription(node_id, network_features=("overlay",))
     return Node(node_id, description=description, status=NodeStatus(state, "", "192.0.2.1"))
 
 

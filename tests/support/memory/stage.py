@@ -12,6 +12,7 @@ from core.model import (
     NodeSpec,
     NodeState,
     NodeStatus,
+    NodeVolumes,
     Platform,
     Plugin,
     Resources,
@@ -92,4 +93,6 @@ def make_node(
     """Return a node with `cpus` CPUs and `memory` bytes."""
     resources = Resources(cpus * 10**9, memory, tuple(generic))
     description = NodeDescription(f"host-{node_id}", platform, resources, plugins=tuple(plugins))
-    return Node(id=node_id, spec=spec or NodeSpec(), description=description, status=NodeStatus(state))
+    return Node(
+        id=node_id, spec=spec or NodeSpec(), description=description, status=NodeStatus(state), volumes=NodeVolumes()
+    )

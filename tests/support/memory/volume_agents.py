@@ -25,7 +25,7 @@ from core.model import (
     VolumeJobKind,
     VolumeJobStatus,
 )
-from core.settings.volumes import BACKUP_CHECKS, HOMES, PARTNERS, RESTIC, RSYNC
+from core.settings.volumes import RESTIC, RSYNC
 from manager.storage.volumes.orders import orders_for
 from tests.support.memory.memory_cluster import MemoryCluster
 
@@ -48,9 +48,7 @@ class VolumeAgents:
 
     async def add(self, hostname: str) -> None:
         node = await self.cluster.add_node(hostname)
-        description = replace(
-            node.description, volume_features=(HOMES, RSYNC, RESTIC, BACKUP_CHECKS, PARTNERS), version="0.3.0"
-        )
+        description = replace(node.description, volume_features=(RSYNC, RESTIC), version="0.3.0")
         await self.change(hostname, description=description, volumes=NodeVolumes())
 
     async def set_state(self, hostname: str, state: NodeState) -> None:

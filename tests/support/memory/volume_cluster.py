@@ -12,7 +12,6 @@ from core.model import (
     LocalVolume,
     Mount,
     NodeState,
-    NodeVolumes,
     Secret,
     SecretSpec,
     Service,
@@ -28,7 +27,7 @@ from core.model import (
     VolumeOptions,
 )
 from core.model import VolumeJobKind as Job
-from core.settings.volumes import BACKUP_CHECKS, HOMES, PARTNERS, PREFIX, RESTIC, RSYNC
+from core.settings.volumes import PREFIX, RESTIC, RSYNC
 from manager.storage.volumes import commands, problems
 from manager.storage.volumes.orders import orders_for
 from tests.support.memory.small_cluster import SmallCluster, spec
@@ -54,10 +53,8 @@ class VolumeCluster(SmallCluster):
         self.set_default(placement)
         for name in "abc":
             node = make_node(name)
-            description = replace(
-                node.description, hostname=name, volume_features=(HOMES, RSYNC, RESTIC, BACKUP_CHECKS, PARTNERS)
-            )
-            self.put_node(replace(node, description=description, volumes=NodeVolumes()))
+            description = replace(node.description, hostname=name, volume_features=(RSYNC, RESTIC))
+            self.put_node(replace(node, description=description))
 
     def set_default(self, placement: str) -> None:
         self.set_cluster(spec=replace(self.store.cluster.spec, volume_placement=placement))

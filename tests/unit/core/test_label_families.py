@@ -19,7 +19,7 @@ class Size:
     maximum: int = setting("pyswarm.size.maximum", number, "number", "The largest size.", default="9")
 
 
-FAMILY = Family("size", "pyswarm.size", Size, since=1, missing=("it needs a size", "pyswarm.size=3"))
+FAMILY = Family("size", "pyswarm.size", Size, missing=("it needs a size", "pyswarm.size=3"))
 read = FAMILY.read
 
 

@@ -6,14 +6,12 @@ from hypothesis import strategies as st
 
 from core.clock import SECOND
 from core.errors import InvalidArgument
-from core.levels import LEVEL_0_3, LEVEL_0_7
 from core.model import TaskSpec
 from core.model.routes import Route
 from core.settings.routes import (
     ROUTER_RUNTIME,
     SETTINGS,
     is_router,
-    level_for,
     parse_route,
     route_labels,
     routes_of,
@@ -169,7 +167,7 @@ def test_users_cannot_imitate_the_router() -> None:
         validate_task_spec(spec)
 
 
-@pytest.mark.parametrize(("text", "label", "level"), [("30s", None, LEVEL_0_3), ("off", "off", LEVEL_0_7)])
-def test_only_another_hold_than_the_default_gets_a_label(text: str, label: str | None, level: int) -> None:
+@pytest.mark.parametrize(("text", "label"), [("30s", None), ("off", "off")])
+def test_only_another_hold_than_the_default_gets_a_label(text: str, label: str | None) -> None:
     route = parse_route(BASICS | {"hold": text})
-    assert (route_labels([route]).get("pyswarm.route.1.hold"), level_for(route)) == (label, level)
+    assert route_labels([route]).get("pyswarm.route.1.hold") == label

@@ -3,7 +3,6 @@
 from dataclasses import replace
 from random import Random
 
-from core.levels import LEVEL
 from core.model import BackupTarget, BackupTargetSpec, NodeSpec, Release, Resources, SecretSpec, Service, Volume
 from core.settings.releases import ACTIVE, DEFAULT_HISTORY, SAFE
 from manager.routing.router_commands import update_router
@@ -66,7 +65,7 @@ class MixedWorld(World):
 
 def _configure(tx: Transaction) -> None:
     spec = replace(tx.cluster.spec, release_policy=SAFE, release_history=DEFAULT_HISTORY)
-    tx.change(tx.cluster, spec=spec, level=LEVEL)
+    tx.change(tx.cluster, spec=spec)
     secrets_and_configs.create(tx, "keys", SecretSpec("keys", data=b"RESTIC_PASSWORD=secret"))
     tx.create(BackupTarget(BACKUP_TARGET, spec=BackupTargetSpec(BACKUP_TARGET, url="/backups", secret="keys")))
     router = router_of(tx)

@@ -10,7 +10,6 @@ from core.model.routes import Route
 from core.settings.routes import route_labels
 from manager.allocator.allocator import NO_INGRESS
 from manager.rules.ingress_network import route_address
-from manager.scheduler.fits import objections_on
 from manager.transactions.networks import remove_network
 from tests.support.memory.router_world import SHOP, routing_node
 from tests.support.memory.small_cluster import SmallCluster, spec
@@ -22,9 +21,9 @@ def routed(base: ServiceSpec, *routes: Route) -> ServiceSpec:
     return replace(base, labels=route_labels(routes))
 
 
-def new_cluster(level: int = 5, has_ingress: bool = True) -> SmallCluster:
+def new_cluster(has_ingress: bool = True) -> SmallCluster:
     cluster = SmallCluster()
-    cluster.put_node(routing_node("n1", level=level))
+    cluster.put_node(routing_node("n1"))
     if has_ingress:
         add_ingress(cluster)
     return cluster
@@ -68,24 +67,15 @@ def test_rollback_to_a_spec_with_routes_replaces_tasks_without_an_address() -> N
     assert list(converge(cluster, service).values()) == [True]
 
 
-@pytest.mark.parametrize(("level", "are_kept"), [(5, True), (4, False)])
-def test_published_tasks_are_kept_unless_their_node_is_too_old(level: int, are_kept: bool) -> None:
-    cluster = new_cluster(level)
+def test_published_tasks_are_kept() -> None:
+    cluster = new_cluster()
     service = cluster.create(PUBLISHED)
     before = converge(cluster, service)
     cluster.put_node(routing_node("n2"))
     cluster.update(service.id, routed(PUBLISHED, SHOP))
     after = converge(cluster, service)
     assert list(after.values()) == [True, True]
-    assert (after.keys() == before.keys()) is are_kept
-
-
-def test_explanation_names_routes_if_a_node_is_too_old() -> None:
-    cluster = new_cluster(level=4)
-    (task,) = cluster.tasks(cluster.create(routed(spec(1), SHOP)).id)
-    assert task.status.state is TaskState.PENDING
-    (objection,) = objections_on(cluster.store, task, cluster.node("n1"))
-    assert objection.reasons == ("its version of pyswarm does not support routes: update pyswarm on that node",)
+    assert after.keys() == before.keys()
 
 
 def test_tasks_wait_for_the_ingress_network_and_for_its_addresses() -> None:

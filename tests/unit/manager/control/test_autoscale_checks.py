@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from core.errors import FailedPrecondition, InvalidArgument
-from core.model import Cluster, ContainerSpec, Mount, MountType, ServiceMode, TaskSpec, VolumeOptions
+from core.errors import InvalidArgument
+from core.model import ContainerSpec, Mount, MountType, ServiceMode, TaskSpec, VolumeOptions
 from core.model.routes import Route
 from core.settings.autoscale import MEMORY_WARNING
 from core.settings.routes import route_labels
@@ -59,13 +59,6 @@ async def test_service_that_cannot_be_autoscaled_is_refused(labels: dict[str, st
 def test_advice_about_volumes_works(fields: dict) -> None:
     spec = make_spec(labels=LABELS | {RANGE: "1-3"}, task=mounting("data", **fields))
     check_autoscale(ControlWorld().store, spec, None)
-
-
-async def test_labels_are_refused_while_a_manager_would_ignore_them() -> None:
-    world = ControlWorld()
-    await world.change(lambda tx: tx.create(Cluster("cluster", level=4)))
-    with pytest.raises(FailedPrecondition, match=r"label pyswarm\.autoscale cannot be stored"):
-        await world.create(labels=LABELS)
 
 
 @pytest.mark.parametrize(("requested", "stored"), [(None, 2), (1, 2), (5, 5), (50, 10), (0, 0)])

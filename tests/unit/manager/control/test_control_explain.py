@@ -188,16 +188,13 @@ async def test_explanation_names_the_task_that_uses_a_host_port(world: ControlWo
         ({"network_features": ("overlay", "wireguard")}, []),
         (
             {"network_features": ("overlay",)},
-            [
-                "cannot encrypt networks: its version of pyswarm does not support encrypted networks: "
-                "update pyswarm on that node"
-            ],
+            ["cannot encrypt networks: it has not reported that it supports encrypted networks"],
         ),
         (
             {"network_problems": ("the kernel has no VXLAN: load the module vxlan",)},
             ["cannot connect containers to networks: the kernel has no VXLAN: load the module vxlan"],
         ),
-        ({}, ["cannot connect containers to networks: update pyswarm on that node"]),
+        ({}, ["cannot connect containers to networks: it has not reported that it supports networks"]),
     ],
 )
 async def test_explanation_names_missing_network_features(
@@ -213,7 +210,7 @@ async def test_explanation_names_nodes_that_cannot_run_a_service_with_an_sctp_po
     await put(world, "vm")
     await world.create(ports=[PortConfig(protocol=Protocol.SCTP, target_port=80, published_port=80)])
     assert reasons(await world.control.explain_service("web")) == {
-        "vm": ["cannot connect containers to networks: update pyswarm on that node"]
+        "vm": ["cannot connect containers to networks: it has not reported that it supports networks"]
     }
 
 
@@ -243,7 +240,11 @@ async def test_explanation_names_a_network_that_a_node_cannot_set_up(world: Cont
             "tasks do not see the addresses of clients that connect to this node: "
             "the kernel has no VXLAN: load the module vxlan",
         ),
-        ({}, "tasks do not see the addresses of clients that connect to this node: update pyswarm on vm"),
+        (
+            {},
+            "tasks do not see the addresses of clients that connect to this node: "
+            "it has not reported that it supports networks",
+        ),
     ],
 )
 async def test_explanation_names_nodes_without_the_ingress_network(

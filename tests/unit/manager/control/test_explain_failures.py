@@ -5,9 +5,7 @@ from dataclasses import replace
 import pytest
 
 from core.clock import SECOND
-from core.levels import LEVEL
 from core.model import (
-    Binding,
     ContainerSpec,
     DependencyCondition,
     Endpoint,
@@ -28,7 +26,6 @@ from core.model import (
     TaskStatus,
 )
 from manager.state.store import Transaction
-from manager.state.version_skew import unsupported_ports
 from tests.support.memory.control_world import ControlWorld
 from tests.support.memory.explaining import create, put
 
@@ -352,22 +349,6 @@ async def test_explanation_reports_ports_that_nodes_cannot_serve(world: ControlW
         "a": f"{taken}: stop the program that uses the port on a, {OTHER_PORT}",
         "b": "",
         "gone": "",
-    }
-
-
-@pytest.mark.parametrize(("protocol", "level"), [(Protocol.UDP, 1), (Protocol.SCTP, 2)])
-async def test_explanation_advises_to_update_nodes_that_do_not_support_a_protocol(
-    world: ControlWorld, protocol: Protocol, level: int
-) -> None:
-    published = {Binding(protocol, 53), Binding(Protocol.TCP, 80)}
-    assert unsupported_ports(LEVEL, published) == []
-    await put(world, "old", level=level, port_errors=tuple(unsupported_ports(level, published)))
-    service = await world.create()
-    ports = (PortConfig(protocol=protocol, target_port=53, published_port=53),)
-    await world.change(lambda tx: tx.update(replace(tx.service(service.id), endpoint=Endpoint(ports))))
-    name = protocol.name.lower()
-    assert failures(await world.control.explain_service("web")) == {
-        "old": f"port 53/{name} cannot be served by this node's version of pyswarm: update pyswarm on old"
     }
 
 

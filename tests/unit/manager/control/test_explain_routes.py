@@ -5,8 +5,7 @@ from dataclasses import replace
 import pytest
 
 from core.clock import SECOND
-from core.errors import FailedPrecondition
-from core.model import Certificate, Cluster, Node, PortError, Router, RouterSpec, Service, Task, TaskState, TaskStatus
+from core.model import Certificate, Node, PortError, Router, RouterSpec, Service, Task, TaskState, TaskStatus
 from core.model.requests import Regression
 from core.model.router_messages import HOLD_ERROR, RouteError
 from core.model.traffic import NO_REPORTS, RouteCounts, RouteStatus, RoutingStatus
@@ -15,8 +14,6 @@ from core.settings.stops import StopReason
 from manager.diagnosis import Code, Finding, RouteCheck, Severity
 from manager.diagnosis.containers import with_facts
 from manager.diagnosis.route_check import answers, url_of
-from manager.routing.route_checks import SpecChange, check_routes
-from manager.routing.router_commands import update_router
 from proto.streams_pb2 import ContainerFacts, ListeningSocket
 from tests.support.memory.route_world import DAY, SHOP, RouteWorld
 
@@ -97,21 +94,6 @@ async def test_route_does_not_answer_before_the_routers_have_confirmed_it(world:
 async def test_url_has_the_scheme_and_port_of_the_router(world: RouteWorld, settings: dict, tls: str, url: str) -> None:
     await world.edit(Router, "router", spec=RouterSpec(**settings))
     assert url_of(world.store, replace(SHOP, tls=tls)) == url
-
-
-async def test_router_of_an_earlier_version_is_named_if_it_ignores_a_setting(world: RouteWorld) -> None:
-    await world.edit(Router, "router", spec=RouterSpec(access_log=True))
-    await world.edit_web(labels=route_labels([replace(SHOP, protocol="https")]))
-    assert [finding.severity for finding in found(world)] == [NOTE]
-    for node in list(world.store.nodes()):
-        await world.edit(Node, node.id, description=replace(node.description, level=5))
-    error, warning = found(world)
-    assert (error.severity, warning.severity) == (ERROR, WARNING)
-    assert error.message.endswith("sends plain HTTP for https://shop.test/")
-    assert warning.message.endswith("writes no access log")
-    await world.edit(Router, "router", spec=RouterSpec())
-    await world.edit_web(labels=route_labels([SHOP]))
-    assert [finding.severity for finding in found(world)] == [NOTE]
 
 
 async def test_route_without_tls_needs_no_certificate(world: RouteWorld) -> None:
@@ -289,15 +271,6 @@ async def test_labels_that_an_earlier_version_has_stored_are_explained(world: Ro
     assert message.startswith("a route is ignored: labels pyswarm.route.2.*: invalid host name")
 
 
-async def test_routes_have_no_effect_before_all_managers_are_updated(world: RouteWorld) -> None:
-    await world.add(Cluster("cluster", level=4))
-    assert conclusion(found(world)) == (
-        WARNING,
-        "the routes of web have no effect, because a manager runs an earlier version",
-        False,
-    )
-
-
 async def test_hanging_route_and_outlier_are_named(world: RouteWorld) -> None:
     task = next(iter(world.store.tasks_of_service("web")))
     status = RouteStatus("web", SHOP.key, outliers=(task.id,), outage=Regression(failed=30, requests=31))
@@ -305,18 +278,3 @@ async def test_hanging_route_and_outlier_are_named(world: RouteWorld) -> None:
     problems = {item.code: item for item in check.of_service(world.store.service("web")) if item.is_problem}
     assert problems[Code.OUTLIER].task == task
     assert problems[Code.FAILING_REQUESTS].message == "30 of 31 recent requests to https://shop.test/ got no response"
-
-
-async def test_router_of_version_0_5_prevents_strip_and_the_proxy_protocol_or_is_named(world: RouteWorld) -> None:
-    for node in list(world.store.nodes()):
-        await world.edit(Node, node.id, description=replace(node.description, level=7))
-    settings, version = RouterSpec(proxy_protocol_from=("10.0.0.2",)), world.store.get(Router, "router").meta.version
-    with pytest.raises(FailedPrecondition, match="w1 would refuse the PROXY protocol"):
-        await world.change(lambda tx: update_router(tx, version, settings, False, ""))
-    await world.edit_web(labels=route_labels([replace(SHOP, path="/api", strip=True)]))
-    with pytest.raises(FailedPrecondition, match="w1 would ignore a route's `strip`"):
-        check_routes(world.store, [SpecChange(world.store.service("web").spec)], 0)
-    await world.edit(Router, "router", spec=settings)
-    errors = " ".join(finding.message for finding in found(world) if finding.severity is ERROR)
-    assert "which ignores strip" in errors
-    assert "which refuses the PROXY protocol" in errors

@@ -5,7 +5,6 @@ from dataclasses import replace
 import pytest
 
 from core.errors import FailedPrecondition, InvalidArgument
-from core.levels import LEVEL
 from core.model import NodeState, Service, ServiceSpec, TaskState, Volume
 from manager.hazards.writers import check_no_second_writer
 from manager.workloads.one_offs import one_off_spec
@@ -15,15 +14,7 @@ from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 
 @pytest.fixture
 def cluster() -> VolumeCluster:
-    cluster = VolumeCluster(placement="prefer")
-    cluster.set_cluster(level=LEVEL)
-    for node_id in "abc":
-        set_level(cluster, node_id, LEVEL)
-    return cluster
-
-
-def set_level(cluster: VolumeCluster, node_id: str, level: int) -> None:
-    cluster.change_node(node_id, description=replace(cluster.node(node_id).description, level=level))
+    return VolumeCluster(placement="prefer")
 
 
 def run(cluster: VolumeCluster, service: ServiceSpec) -> Service:
@@ -93,18 +84,3 @@ def test_own_command_is_refused_only_beside_the_one_writer_of_a_volume(cluster: 
     check_no_second_writer(cluster.store, cluster.deploy(using(mount("media", sharing="all"), name="web")).spec)
     with pytest.raises(FailedPrecondition, match="db is writing to volume data"):
         check_no_second_writer(cluster.store, cluster.deploy(using()).spec)
-
-
-def test_job_avoids_nodes_of_an_earlier_version(cluster: VolumeCluster):
-    for node_id in "ac":
-        set_level(cluster, node_id, 5)
-    assert [task.node_id for task in cluster.tasks(run(cluster, spec()).id)] == ["b"]
-
-
-def test_job_is_refused_if_its_node_or_a_manager_has_an_earlier_version(cluster: VolumeCluster):
-    service = cluster.deploy(using())
-    set_level(cluster, home := cluster.volume().node_id, 5)
-    with pytest.raises(FailedPrecondition, match=f"must run on {home}, where pyswarm is too old"):
-        run(cluster, service.spec)
-    with pytest.raises(FailedPrecondition, match="newer pyswarm on all managers"):
-        cluster.write(lambda tx: (tx.update(replace(tx.cluster, level=5)), one_off_spec(tx, spec(), "abc123", ())))

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from core.errors import FailedPrecondition, InvalidArgument
-from core.model import NodeDescription, Protocol
+from core.errors import InvalidArgument
+from core.model import Protocol
 from core.settings.proxy_protocol import LABEL, proxy_versions
 from tests.support.memory.control_world import ControlWorld, host, ingress
 
@@ -65,14 +65,3 @@ async def test_label_can_name_a_port_that_the_cluster_has_chosen(world: ControlW
     allocated = replace(service, endpoint=replace(service.endpoint, ports=(ingress(30_000),)))
     await world.change(lambda tx: tx.update(allocated))
     await world.change_service(service, labels={LABEL: "30000"})
-
-
-async def test_label_is_refused_while_a_node_runs_an_earlier_version(world: ControlWorld) -> None:
-    node = await world.add_node("w1")
-    plain = await world.create("plain", ports=[ingress(8080)])
-    proxied = await world.create("proxied", labels={LABEL: "9090"}, ports=[ingress(9090)])
-    old = replace(node, description=NodeDescription(hostname="w1", level=1))
-    await world.change(lambda tx: tx.update(replace(old, meta=tx.node("w1").meta)))
-    with pytest.raises(FailedPrecondition, match="newer version of pyswarm on every node: update pyswarm on w1"):
-        await world.change_service(plain, labels={LABEL: "8080"})
-    assert (await world.change_service(proxied, replicas=2)).spec.replicas == 2

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from core.errors import FailedPrecondition, InvalidArgument, ResourceExhausted
-from core.model import EndpointSpec, PortConfig, Role, Service, ServiceMode
+from core.errors import InvalidArgument, ResourceExhausted
+from core.model import EndpointSpec, PortConfig, Service, ServiceMode
 from core.model.routes import Route
 from core.settings import routes
 from core.settings.labels import STACK
@@ -142,14 +142,6 @@ async def test_labels_of_earlier_versions_prevent_no_update(world: ControlWorld)
     await world.change_service(second, labels=odd | route_labels([API], taken=("1", "2")))
     with pytest.raises(InvalidArgument, match="invalid host name 'still no host'"):
         await world.change_service(second, labels=odd | {"pyswarm.route.2.host": "still no host"})
-
-
-async def test_cluster_with_an_old_manager_has_no_routes(world: ControlWorld) -> None:
-    await world.add_node("m2", Role.MANAGER)
-    world.consensus.members = lambda: [replace(member, level=4) for member in world.members]
-    await world.replicator.update(lambda tx: tx.update(replace(tx.cluster, level=4)))
-    with pytest.raises(FailedPrecondition, match=r"a route cannot be stored .* Update pyswarm on host-m2"):
-        await world.create(labels=labels("", SHOP))
 
 
 async def test_numbers_of_routes_are_limited(world: ControlWorld) -> None:

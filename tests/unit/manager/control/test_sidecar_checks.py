@@ -20,7 +20,6 @@ from core.model import (
 )
 from core.settings.labels import STACK
 from core.settings.sidecars import FAMILY, SHARES, SIDECAR_OF, Sidecar
-from manager.state.store.level import TooNew
 from manager.transactions import services
 from tests.support.memory.groups import GroupCluster, sidecar
 from tests.support.memory.small_cluster import spec
@@ -75,13 +74,6 @@ def test_a_sidecar_cannot_be_rebalanced():
     proxy = cluster.create(sidecar())
     with pytest.raises(InvalidArgument, match="rebalance its main service"):
         cluster.rebalance(proxy.id, 1, UpdateOrder.STOP_FIRST)
-
-
-def test_sidecars_need_feature_level_5():
-    cluster = GroupCluster()
-    cluster.write(lambda tx: tx.update(replace(tx.cluster, level=4)))
-    with pytest.raises(TooNew):
-        cluster.create(sidecar())
 
 
 def test_a_stored_service_with_a_wrong_label_runs_as_before():

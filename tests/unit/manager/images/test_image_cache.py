@@ -11,7 +11,6 @@ from core.docker.image_cache import ACCESS, cache_name, origin_of
 from core.docker.images import is_image_name, reference_of
 from core.errors import InvalidArgument, Unavailable
 from core.ids import new_id
-from core.levels import LEVEL_0_3
 from core.model import (
     ContainerSpec,
     Image,
@@ -68,7 +67,7 @@ class Scene:
         self.leader, self.store, self.registry = leader, leader.store, Registry()
         self.cache = ImageDownloads(self.store, leader.replicator, WallClock(), new_id, self.registry, lambda: None)
         for node_id, architecture in (("n1", "x86_64"), ("n2", "x86_64"), ("n3", "aarch64")):
-            description = NodeDescription(node_id, Platform(architecture, "linux"), level=LEVEL_0_3)
+            description = NodeDescription(node_id, Platform(architecture, "linux"))
             self.change(node_id, description=description)
         self.switch("on")
 

@@ -57,9 +57,8 @@ def test_holders_of_an_earlier_build_are_preferred():
     assert cluster.holders(cluster.push(2)) == "m1 x y"
 
 
-def test_old_down_and_drained_workers_are_avoided():
-    cluster = ImageCluster("m1 a y z")
-    cluster.put_node(replace(cluster.node("a"), description=replace(cluster.node("a").description, level=4)))
+def test_down_and_drained_workers_are_avoided():
+    cluster = ImageCluster("m1 y z")
     cluster.add("b", state=NodeState.DOWN)
     cluster.add("c", spec=NodeSpec(availability=Availability.DRAIN))
     assert cluster.holders(cluster.push()) == "m1 y z"
@@ -270,9 +269,8 @@ def test_clean_up_runs_again_after_the_last_user_is_gone():
         ("amd64", "arm64", {""}),
     ],
 )
-def test_tasks_get_only_new_nodes_with_the_platform_of_the_image(image, placement, nodes):
-    cluster = ImageCluster("m1 old")
-    cluster.put_node(replace(cluster.node("old"), description=replace(cluster.node("old").description, level=4)))
+def test_tasks_get_only_nodes_with_the_platform_of_the_image(image, placement, nodes):
+    cluster = ImageCluster("m1")
     cluster.add("pi", platform=Platform("armv7l", "linux"))
     cluster.add("graviton", platform=Platform("aarch64", "linux"))
     wanted = Placement(platforms=(Platform(placement, "linux"),)) if placement else None

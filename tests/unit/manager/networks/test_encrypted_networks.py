@@ -5,7 +5,6 @@ from dataclasses import replace
 import pytest
 
 from core.errors import FailedPrecondition
-from core.levels import LEVEL_0_6
 from core.model import (
     Cluster,
     ClusterSpec,
@@ -91,12 +90,6 @@ def test_default_applies_to_networks_without_the_option_and_survives_updates(clu
         create_network(cluster, "c")
 
 
-def test_encrypted_network_is_refused_while_a_manager_has_an_earlier_version(cluster: SmallCluster) -> None:
-    change_cluster(cluster, level=4)
-    with pytest.raises(FailedPrecondition, match="newer version of pyswarm on all managers"):
-        create_network(cluster, "safe", encrypted="")
-
-
 @pytest.mark.parametrize("use", ["port", "route", "host port"])
 def test_ports_and_routes_need_a_node_that_can_encrypt_the_ingress_network(cluster: SmallCluster, use: str) -> None:
     create_network(cluster, "ing", ingress=True, encrypted="")
@@ -170,10 +163,8 @@ def encrypt_all(tx) -> None:
     update_cluster(tx, tx.cluster.meta.version, replace(tx.cluster.spec, encrypt_networks=True), Rotations(), 0)
 
 
-def test_conversion_is_refused_for_a_node_without_wireguard_or_with_an_older_version(cluster: SmallCluster) -> None:
-    old = put_node(cluster, "old", True)
-    cluster.put_node(replace(old, description=replace(old.description, level=LEVEL_0_6)))
-    with pytest.raises(FailedPrecondition, match=f"changed.*\nold: it needs pyswarm 0.7.*\nplain: {PROBLEM}"):
+def test_conversion_is_refused_for_a_node_without_wireguard(cluster: SmallCluster) -> None:
+    with pytest.raises(FailedPrecondition, match=f"changed.*\nplain: {PROBLEM}"):
         cluster.write(encrypt_all)
     assert cluster.store.cluster.conversion is None
 

@@ -6,12 +6,10 @@ import pytest
 
 from core.clock import SECOND, SETTLING_TIME
 from core.errors import InvalidArgument
-from core.levels import LEVEL, LEVEL_0_4
 from core.model import (
     Availability,
     ClusterSpec,
     NodeSpec,
-    NodeVolumes,
     Placement,
     RestartCondition,
     RestartPolicy,
@@ -20,7 +18,6 @@ from core.model import (
     TaskState,
 )
 from core.settings.releases import Cause, State
-from core.settings.volumes import HOMES
 from manager.diagnosis import of_service
 from manager.hazards.nodes import of_drain
 from manager.rules.last_servers import last_servers, may_need
@@ -54,7 +51,6 @@ def test_clients_go_to_other_replicas_and_the_tasks_stay_if_the_node_returns():
 def _with_node_refused_by_a_wrong_clock() -> tuple[Stalling, Task]:
     """Set the leader's clock 80 days ahead, so that the certificate of the task's node seems expired."""
     site = deployed(published_web())
-    site.write(lambda tx: tx.change(tx.cluster, level=LEVEL))
     task = site.only("web")
     site.change_node(task.node_id, certificate_expires_at=site.now + 50 * DAY * SECOND)
     step_clock(site, 80 * DAY)
@@ -275,8 +271,6 @@ def test_bad_release_is_reverted_during_an_extended_grace_period():
     (other,) = {node.id for node in site.store.nodes()} - {site.live(site.named("web").id)[-1].node_id}
     database = using(mount(placement="pin"))
     database = replace(database, task=replace(database.task, placement=Placement(constraints=(f"node.id=={other}",))))
-    description = replace(site.node(other).description, volume_features=(HOMES,))
-    site.change_node(other, description=description, volumes=NodeVolumes())
     site.create(database)
     site.run(2)
     site.stall(other)
@@ -298,14 +292,6 @@ def test_new_task_waits_only_for_the_last_servers_that_it_may_need():
     assert may_need(site.store, replacement, needed)
     assert not may_need(site.store, replace(replacement, spec=replace(replacement.spec, networks=())), needed)
     assert not may_need(site.store, replacement, replace(needed, is_leaving=True))
-
-
-def test_cluster_with_managers_of_an_earlier_version_replaces_tasks_at_once():
-    site = deployed(published_web(update=STOP_FIRST))
-    old = site.only("web")
-    site.write(lambda tx: tx.change(tx.cluster, level=LEVEL_0_4))
-    site.stall(old.node_id)
-    assert old.id not in site.wanted("web")
 
 
 @pytest.mark.parametrize("period", [-1, 301 * SECOND])

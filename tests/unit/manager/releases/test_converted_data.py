@@ -6,10 +6,9 @@ import pytest
 
 from core.clock import SECOND
 from core.docker.images import cluster_reference
-from core.model import Mount, NodeVolumes, Readiness, ReadyState, ServiceSpec, Task, TaskState
+from core.model import Mount, Readiness, ReadyState, ServiceSpec, Task, TaskState
 from core.settings.releases import Cause, Revert, Spared, State
 from core.settings.sidecars import SIDECAR_OF
-from core.settings.volumes import HOMES
 from pyswarm.client.texts.releases import ending
 from pyswarm.daemon.wire.releases import show_release
 from tests.support.memory.releases import server
@@ -32,9 +31,6 @@ class Wiki(Shop):
         self.is_slow = False
         self.crashing: set[int] = set()
         self._images = [self._build(number) if is_built else f"wiki:{number}" for number in range(4)]
-        for node in list(self.store.nodes()):
-            description = replace(node.description, volume_features=(HOMES,))
-            self.put_node(replace(node, description=description, volumes=NodeVolumes()))
         assert self.deploy(self.spec(1), server("stats", "stats:1", needs=name)).state == State.SUCCEEDED
 
     def _build(self, number: int) -> str:

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from core.docker.images import cluster_reference
-from core.model import Image, Mount, NodeVolumes
+from core.model import Image, Mount
 from core.model.autoscale import AutoscaleStep
 from core.model.routes import Route
 from core.model.traffic import RouteStatus, RoutingStatus
@@ -13,7 +13,6 @@ from core.settings import autoscale, canary, ready
 from core.settings.cron import CRON
 from core.settings.releases import Cause, Revert, Spared, State
 from core.settings.routes import route_labels
-from core.settings.volumes import HOMES
 from manager.images.catalog import prune_images
 from manager.routing.router_commands import update_router
 from manager.routing.settings import router_of
@@ -31,8 +30,8 @@ def shop() -> Shop:
     shop = Shop()
     shop.write(lambda tx: create_ingress_network(tx, "ingress"))
     for node in list(shop.store.nodes()):
-        description = replace(node.description, network_features=("overlay",), volume_features=(HOMES,))
-        shop.put_node(replace(node, description=description, volumes=NodeVolumes()))
+        description = replace(node.description, network_features=("overlay",))
+        shop.put_node(replace(node, description=description))
     shop.write(lambda tx: update_router(tx, 0, replace(router_of(tx).spec, image="router:1"), False, ""))
     return shop
 

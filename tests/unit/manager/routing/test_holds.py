@@ -141,7 +141,7 @@ def test_requests_wait_for_the_first_start_of_a_sidecar(state: TaskState, expect
 
 def test_plan_has_the_shortest_hold_or_the_reason_for_none() -> None:
     router = Service("router", spec=ServiceSpec(name=ROUTER_NAME, task=router_task("n1").spec))
-    world = World(router, routing_node("n1", level=9))
+    world = World(router, routing_node("n1"))
 
     def planned(*routes: Route) -> PlannedHold:
         return planned_hold(world.store, routed_service(*routes).spec)
@@ -150,7 +150,5 @@ def test_plan_has_the_shortest_hold_or_the_reason_for_none() -> None:
     assert planned(SHOP) == PlannedHold(30 * SECOND)
     assert planned(SHOP, Route("b.test", port=80, hold=5 * SECOND)) == PlannedHold(5 * SECOND)
     assert planned(SHOP, Route("b.test", port=80, hold=0)) == (0, "the route b.test/ has `hold: off`")
-    world.put(replace(routing_node("n1", level=9), route_errors=(RouteError(HOLD_ERROR, "no Lua"),)))
+    world.put(replace(routing_node("n1"), route_errors=(RouteError(HOLD_ERROR, "no Lua"),)))
     assert planned(SHOP) == (0, "the router's HAProxy on n1 lacks Lua")
-    world.put(routing_node("n1", level=8))
-    assert planned(SHOP) == (0, "the router on n1 belongs to an earlier version of pyswarm")

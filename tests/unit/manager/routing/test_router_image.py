@@ -15,7 +15,6 @@ from pathlib import Path
 import pytest
 
 from core.errors import FailedPrecondition
-from core.levels import LEVEL
 from core.model import Availability, Image, NodeState, Platform, RouterSpec, Silence
 from manager.images.usage import last_copies_on
 from manager.routing import image_maker
@@ -124,7 +123,6 @@ async def leading(folder: Path) -> AsyncIterator[tuple[MemoryCluster, RouterImag
     await (daemon := FakeNode()).init(InitRequest())
     cluster = daemon.cluster
     (node,) = cluster.nodes.values()
-    await cluster.write(lambda tx: tx.change(tx.node(node.id), description=replace(node.description, level=LEVEL)))
     blobs = Downloads(node.id, None, None, BlobStore(folder / "blobs"))
     maker = RouterImageMaker(cluster.store, cluster.replicator, cluster.clock, blobs, lambda: find_haproxy(str(folder)))
     running = asyncio.create_task(maker.run())

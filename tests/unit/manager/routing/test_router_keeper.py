@@ -96,10 +96,9 @@ def test_new_leader_keeps_the_task_of_a_node_that_takes_no_new_ones(change: dict
 
 
 def test_nodes_that_cannot_run_the_image_do_not_count() -> None:
-    cluster = RouterCluster(3)
+    cluster = RouterCluster(2)
     description = cluster.node("node-1").description
     cluster.change_node("node-1", description=replace(description, platform=Platform("aarch64", "linux")))
-    cluster.change_node("node-2", description=replace(description, level=4))
     assert cluster.with_route().router.spec.replicas == 1
     assert cluster.router_nodes() == ["node-0"]
 

@@ -7,13 +7,13 @@ from random import Random
 import pytest
 
 from core.codec import decode
-from core.errors import FailedPrecondition
 from core.model import (
     Certificate,
     Config,
     ConfigSpec,
     ContainerStatus,
     Node,
+    NodeDescription,
     NodeState,
     PortConfig,
     Router,
@@ -21,7 +21,6 @@ from core.model import (
     Secret,
     SecretSpec,
     Service,
-    ServiceSpec,
     StoreObject,
     Task,
     TaskState,
@@ -56,7 +55,7 @@ def test_only_running_healthy_and_reachable_tasks_are_servers() -> None:
     world = World(
         WEB,
         routing_node("n3", NodeState.DOWN),
-        routing_node("n4", level=4),
+        replace(routing_node("n4"), description=NodeDescription("n4")),
         routing_node("n5", NodeState.UNKNOWN),
         server_task(WEB, 1),
         server_task(WEB, 2, state=TaskState.STARTING),
@@ -308,7 +307,7 @@ def test_routers_get_the_newest_valid_users_and_the_route_stays_closed_without_t
     assert world.state().services[0].passwords == {"users": f"bob:{TWO}"}
     world.delete(Secret, "s2")
     (web,) = world.state().services
-    assert (web.passwords, web.routes) == ({}, (replace(SHOP, password="users", allow=("password:",)),))
+    assert (web.passwords, web.routes) == ({}, (replace(SHOP, password="users"),))
 
 
 def test_routers_get_the_maintenance_of_a_stack_also_from_a_new_leader() -> None:
@@ -325,15 +324,6 @@ def test_routers_get_the_maintenance_of_a_stack_also_from_a_new_leader() -> None
     assert allowed() == {"web": ("10.0.0.1/32",)}
     world.write(lambda tx: end_maintenance(tx, "shop"))
     assert allowed() == {}
-
-
-def test_maintenance_is_refused_while_a_router_would_ignore_it() -> None:
-    node, task = routing_node("n1"), router_task("n1")
-    router = Service(task.service_id, spec=ServiceSpec(name="pyswarm-router", task=task.spec))
-    world = World(routed_service(SHOP, stack="shop"), router)
-    world.put(replace(node, description=replace(node.description, level=6)))
-    with pytest.raises(FailedPrecondition, match="would ignore the maintenance"):
-        world.write(lambda tx: start_maintenance(tx, "shop", [], "ann", 1))
 
 
 def test_routers_learn_from_the_label_that_streams_end() -> None:

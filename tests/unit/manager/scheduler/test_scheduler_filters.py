@@ -229,26 +229,6 @@ def test_networks_need_a_node_that_supports_them(features: tuple[str, ...], runn
     }
 
 
-def test_new_options_need_a_node_that_supports_them():
-    stage = Scheduling()
-    old = make_node("old")
-    stage.put(replace(old, description=replace(old.description, level=0)))
-    newer = Mount(type=MountType.VOLUME, source="data", target="/data", volume=VolumeOptions(subpath="part"))
-    (usual,), (special,) = stage.waiting("a"), stage.waiting("b", mounts=[newer])
-    stage.run()
-    assert stage.node_of(usual) == "old"
-    assert stage.reason(special) == ("no suitable node (service option not supported on 1 node)")
-    stage.put(make_node("new"))
-    stage.run()
-    assert stage.node_of(special) == "new"
-
-
-def test_task_with_a_udp_port_needs_a_node_that_forwards_udp():
-    task = waiting_task("a", "a")
-    assert requirements_of(replace(task, ports=(PortConfig(target_port=53),))).level == 1
-    assert requirements_of(replace(task, ports=(PortConfig(protocol=Protocol.UDP, target_port=53),))).level == 2
-
-
 @pytest.mark.parametrize(
     ("protocol", "mode", "features"),
     [

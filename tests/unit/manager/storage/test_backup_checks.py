@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 
 from core.clock import SECOND
-from core.model import BackupCheck, Node, NodeState, Placement, Role, VolumeAction
+from core.model import Node, NodeState, Placement, Role, VolumeAction
 from core.model import VolumeJobKind as Job
-from core.settings.volumes import HOMES, RESTIC, RSYNC, BackupState
+from core.settings.volumes import BackupState
 from manager.storage.volumes.backup_checks import MOST_READERS
 from manager.storage.volumes.homes import backup_state
 from tests.support.memory.volume_cluster import VolumeCluster, back_up, mount, using
@@ -38,10 +38,6 @@ def readers(cluster):
 
 def state(cluster):
     return backup_state(cluster.volume())
-
-
-def set_features(cluster, node_id, *features):
-    cluster.change_node(node_id, description=replace(cluster.node(node_id).description, volume_features=features))
 
 
 def test_backup_that_no_other_node_finds_does_not_count_until_one_reads_it(cluster):
@@ -132,22 +128,3 @@ def test_worker_that_cannot_run_the_service_does_not_get_the_secret(cluster):
     assert readers(cluster) == ["c"]
     cluster.respond(Job.CHECK_BACKUP, **MISSING)
     assert (readers(cluster), state(cluster)) == ([], BackupState.UNREADABLE)
-
-
-def test_backup_stays_unchecked_until_a_node_is_updated(cluster):
-    features = cluster.node("c").description.volume_features
-    for node_id in "abc":
-        set_features(cluster, node_id, HOMES, RSYNC, RESTIC)
-    back_up(cluster)
-    assert (readers(cluster), state(cluster), cluster.problems(cluster.db)) == ([], BackupState.UNCHECKED, "")
-    set_features(cluster, "c", *features)
-    cluster.wait(31)
-    assert readers(cluster) == ["c"]
-
-
-def test_backup_of_an_earlier_version_is_checked_when_all_managers_are_updated(cluster):
-    cluster.set_cluster(level=5)
-    back_up(cluster)
-    assert (readers(cluster), cluster.volume().backup_check) == ([], BackupCheck())
-    cluster.set_cluster(level=6)
-    assert readers(cluster) == ["b"]

@@ -6,7 +6,6 @@ import pytest
 
 from core.clock import SECOND
 from core.errors import FailedPrecondition, PermissionDenied
-from core.levels import LEVEL_0_4
 from core.model import (
     BackupSnapshot,
     CopyKind,
@@ -20,7 +19,7 @@ from core.model import (
 )
 from core.model import VolumeJobKind as Job
 from core.model.volumes import LATEST, STANDBY
-from core.settings.volumes import BACKUP, BACKUP_MODE, HOMES, RESTIC, RSYNC
+from core.settings.volumes import BACKUP, BACKUP_MODE
 from manager.hazards.judge import hazards_of
 from manager.hazards.proposal import Deployment, Proposal
 from manager.storage.volumes import problems
@@ -105,17 +104,6 @@ def test_backup_that_is_due_also_copies_a_partner_with_another_schedule(plan):
 @pytest.mark.parametrize("wal", [{"backup_mode": "stop"}, {"backup_mode": "live"}])
 def test_volumes_with_other_settings_are_backed_up_apart(wal):
     assert Database(wal, backup=HOURLY).partners() == APART
-
-
-@pytest.mark.parametrize("old", ["node", "manager"])
-def test_earlier_versions_back_up_each_volume_alone(cluster, old):
-    if old == "manager":
-        cluster.set_cluster(level=LEVEL_0_4)
-    else:
-        home = cluster.node(cluster.volume().node_id)
-        cluster.change_node(home.id, description=replace(home.description, volume_features=(HOMES, RSYNC, RESTIC)))
-    cluster.wait(3601)
-    assert cluster.partners() == APART
 
 
 def test_backup_does_not_wait_for_a_partner_that_has_left():

@@ -7,10 +7,8 @@ import pytest
 
 from core.clock import SECOND
 from core.errors import FailedPrecondition, InvalidArgument, ResourceExhausted
-from core.levels import LEVEL
 from core.model import (
     Availability,
-    Cluster,
     HostPath,
     HostPathSpec,
     NodeState,
@@ -24,7 +22,7 @@ from core.model import (
     TaskState,
     UpdateOrder,
 )
-from core.settings.paths import MAX_PATHS, PATHS, PREFIX, SHARED
+from core.settings.paths import MAX_PATHS, PREFIX, SHARED
 from core.timing import NODE_GRACE_PERIOD
 from manager.control.explain import Scratch, explain_service
 from manager.dispatcher.nodes import Machine, register
@@ -57,10 +55,10 @@ class Hosts(SmallCluster):
         for name in "abc":
             self.add(name)
 
-    def add(self, name: str, features: tuple[str, ...] = (PATHS,), hostname: str = "") -> None:
+    def add(self, name: str, hostname: str = "") -> None:
         node = make_node(name)
         assert node.description is not None
-        description = replace(node.description, hostname=hostname or name, volume_features=features)
+        description = replace(node.description, hostname=hostname or name)
         self.disks[name] = {}
         self.put_node(replace(node, description=description))
 
@@ -74,7 +72,7 @@ class Hosts(SmallCluster):
             self.settle()
             down = [node.id for node in self.store.nodes() if node.status.state is NodeState.DOWN]
             for node in list(self.store.nodes()):
-                if node.id not in down and node.description and node.description.volume_features:
+                if node.id not in down:
                     self._report_paths(node.id)
             self.run_agents(without=down)
             self.wait(6)
@@ -171,10 +169,6 @@ def test_task_waits_for_a_path_that_may_not_be_created(hosts: Hosts) -> None:
 
 
 def test_task_goes_to_the_node_with_its_device(hosts: Hosts) -> None:
-    for name in "abc":
-        node = hosts.node(name)
-        assert node.description is not None
-        hosts.put_node(replace(node, description=replace(node.description, level=LEVEL)))
     hosts.put("c", FILE, "/dev/ttyUSB0")
     plain = mounting(replicas=2)
     container = replace(plain.task.container, run_options=RunOptions(devices=("/dev/ttyUSB0:/dev/serial",)))
@@ -415,26 +409,6 @@ def test_new_label_restarts_nothing_and_keeps_the_running_node(hosts: Hosts) -> 
     assert hosts.live(service.id) == [task]
     hosts.restart(service)
     assert hosts.places(service) == task.node_id
-
-
-def test_earlier_node_gets_tasks_and_prevents_a_new_folder(hosts: Hosts) -> None:
-    hosts.add("o", features=())
-    service = hosts.deploy(mounting(DATA))
-    assert (hosts.places(service), hosts.having()) == ("o", "")
-
-
-def test_labels_wait_for_the_feature_level(hosts: Hosts) -> None:
-    def set_level(level: int) -> None:
-        hosts.write(lambda tx: tx.update(replace(tx.all(Cluster)[0], level=level)))
-
-    set_level(4)
-    hosts.create(mounting(DATA))
-    hosts.settle()
-    assert all(task.node_id for task in hosts.store.tasks())
-    assert hosts.store.all(HostPath) == []
-    set_level(5)
-    hosts.settle()
-    assert len(orders_of(hosts.store, "a")) == 1
 
 
 @pytest.mark.parametrize("mode", [ServiceMode.GLOBAL, ServiceMode.GLOBAL_JOB])

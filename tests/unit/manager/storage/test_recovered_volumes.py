@@ -4,7 +4,6 @@ from dataclasses import replace
 
 import pytest
 
-from core.levels import LEVEL, LEVEL_0_4
 from core.model import BackupSnapshot, NodeSpec, NodeVolumes, Placement, Role, Service, Volume, VolumeAction, VolumeJob
 from core.model import VolumeJobKind as Job
 from core.settings.retention import Retention
@@ -104,12 +103,10 @@ def test_each_recovery_has_a_later_generation_and_knows_the_newest_backup():
 
 
 def test_restored_cluster_and_its_original_neither_expire_nor_restore_each_others_backups(cluster):
-    cluster.set_cluster(level=LEVEL_0_4)
     original, original_tag = cluster.volume(), cluster.store.cluster.backup_tag
     cluster.wait(60)
     cluster.recover("a")
     assert cluster.store.cluster.backup_tag != original_tag
-    assert cluster.store.cluster.level == LEVEL, "a lower level cannot store the time of the restore"
     inherited = cluster.volume().snapshots[0]
     assert {job.tag for _, job in cluster.jobs(Job.RESTORE) if job.name == "data"} == {original.data_tag}
     cluster.respond(Job.RESTORE)

@@ -28,7 +28,7 @@ from core.model import (
 )
 from core.model import VolumeJobKind as Job
 from core.settings.labels import STACK
-from core.settings.volumes import BACKUP_BEFORE, HOMES, MOVE_ON_DRAIN
+from core.settings.volumes import BACKUP_BEFORE, MOVE_ON_DRAIN
 from manager.diagnosis.risks import risks_of
 from manager.releases.stopping import stop_services
 from manager.storage.volumes import commands, problems
@@ -100,7 +100,7 @@ def test_failed_move_starts_the_task_on_the_source_again(cluster, fault):
 def test_move_to_an_unsuitable_node_is_refused(cluster):
     cluster.deploy(using(placement=Placement(constraints=("node.id!=b",))))
     target = next(node_id for node_id in "ac" if node_id != cluster.volume().node_id)
-    cluster.change_node(target, description=replace(cluster.node(target).description, volume_features=(HOMES,)))
+    cluster.change_node(target, description=replace(cluster.node(target).description, volume_features=()))
     with pytest.raises(FailedPrecondition, match="it cannot run db"):
         cluster.command(VolumeAction.MOVE, node="b")
     with pytest.raises(FailedPrecondition, match=r"no node can take volume data.*apt install rsync"):

@@ -317,11 +317,10 @@ def test_node_that_joins_again_beside_its_old_entry_gets_advice_that_loses_nothi
 
 def test_upgraded_cluster_adopts_volumes_and_still_fails_over():
     cluster = VolumeCluster("")
-    cluster.set_cluster(level=4)
     db = cluster.deploy(using())
     task = cluster.only_task(db)
-    assert cluster.store.all(Volume) == []
-    cluster.set_cluster(level=5)
+    cluster.write(lambda tx: (tx.delete(Volume, cluster.volume().id), tx.change(task, volumes=())))
+    cluster.change_leader()
     cluster.follow()
     assert (cluster.only_task(db).id, cluster.volume().node_id) == (task.id, task.node_id)
     cluster.set_state(task.node_id, NodeState.DOWN)

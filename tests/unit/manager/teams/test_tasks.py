@@ -22,7 +22,7 @@ from core.model import (
     VolumeSpec,
 )
 from core.settings.releases import Cause, State
-from core.settings.volumes import GROUP, HOMES
+from core.settings.volumes import GROUP, RSYNC
 from manager.dispatcher.assignments import NodeAssignments
 from manager.networks import ambiguous_names
 from manager.networks.network_entries import entries_of, peers_of
@@ -122,9 +122,9 @@ def test_volumes_go_only_to_the_nodes_of_their_team() -> None:
     cluster = SmallCluster(nodes=2)
     set_team(cluster, team(constraints=("node.id==node-1",)))
     nodes = [
-        replace(node, description=replace(node.description, volume_features=(HOMES,))) for node in cluster.store.nodes()
+        replace(node, description=replace(node.description, volume_features=(RSYNC,))) for node in cluster.store.nodes()
     ]
-    reasons = [why_unsuitable(cluster.store, [Volume(spec=VolumeSpec("shop_data"))], node, HOMES) for node in nodes]
+    reasons = [why_unsuitable(cluster.store, [Volume(spec=VolumeSpec("shop_data"))], node, RSYNC) for node in nodes]
     assert reasons == ["it is outside the team's constraints", ""]
 
 

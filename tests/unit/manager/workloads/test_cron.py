@@ -25,7 +25,6 @@ from core.settings.sidecars import SIDECAR_OF
 from manager.finding import Severity
 from manager.rules.tasks import is_live
 from manager.server.recovery import with_first_node
-from manager.state.store.level import TooNew
 from manager.validation import validate_service_spec
 from manager.workloads.cron_findings import of_cron_job
 from tests.support.memory.small_cluster import SmallCluster, spec
@@ -309,10 +308,3 @@ def test_sidecar_may_depend_on_its_own_cron_job_in_both_orders():
         cluster = SmallCluster()
         cluster.create(first)
         assert cluster.create(second).spec.name == second.name
-
-
-def test_cron_job_needs_its_feature_level():
-    cluster = SmallCluster()
-    cluster.write(lambda tx: tx.update(replace(tx.cluster, level=4)))
-    with pytest.raises(TooNew):
-        cluster.create(cron_job())

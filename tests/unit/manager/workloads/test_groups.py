@@ -115,14 +115,6 @@ def test_the_constraints_of_a_sidecar_place_and_move_the_group(mode):
     assert [node for _, node in pairs(cluster)] == ["node-1"]
 
 
-def test_a_node_of_an_earlier_version_gets_no_group():
-    cluster = GroupCluster(2)
-    change_node(cluster, "node-0", "description", level=4)
-    cluster.create(sidecar())
-    cluster.create(spec(2))
-    assert pairs(cluster) == [(1, "node-1"), (2, "node-1")]
-
-
 def test_a_failed_sidecar_restarts_alone_after_its_delay_also_on_a_paused_node():
     cluster = deployed(1)
     main = only(cluster, "web")

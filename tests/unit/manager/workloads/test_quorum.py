@@ -6,7 +6,6 @@ import pytest
 
 from core.clock import SECOND
 from core.errors import FailedPrecondition, ServiceRefused
-from core.levels import LEVEL_0_4
 from core.model import (
     Availability,
     HealthCheck,
@@ -34,7 +33,6 @@ from manager.hazards.proposal import Proposal
 from manager.notifications.causes import problems_in
 from manager.releases.stopping import start_services, stop_services
 from manager.rules.conditions import serves
-from manager.state.store.level import TooNew
 from manager.storage.volumes import commands
 from pyswarm.daemon.metrics.cluster import LeaderCollector
 from tests.support.memory.quorums import NEEDED, Members, database
@@ -61,13 +59,6 @@ DRAINED = NodeSpec(availability=Availability.DRAIN)
 def test_quorum_that_cannot_be_kept_is_refused(wanted: ServiceSpec, error: str):
     with pytest.raises(ServiceRefused, match=error):
         Members(wanted)
-
-
-def test_label_is_refused_while_a_manager_would_ignore_it():
-    cluster = VolumeCluster()
-    cluster.set_cluster(level=LEVEL_0_4)
-    with pytest.raises(TooNew):
-        cluster.create(database())
 
 
 def test_each_member_gets_its_own_node():

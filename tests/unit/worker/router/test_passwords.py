@@ -7,7 +7,6 @@ import pytest
 
 from core.model.router_messages import RoutedService, RouterState
 from core.model.routes import Route
-from core.settings.passwords import closed_for_earlier_routers
 from tests.support.data.passwords import BCRYPT, SHA_256, SHA_512, TWO
 from tests.support.servers.haproxy import Backend, HAProxy, RouterNode, certificate, haproxy, node, service
 from worker.router import config
@@ -23,7 +22,7 @@ ANA = ("--user", "ana:one")
 
 
 def protected(backend: Backend, *routes: Route, **passwords: str) -> RoutedService:
-    return replace(service("web", map(closed_for_earlier_routers, routes), backend), passwords=passwords)
+    return replace(service("web", routes, backend), passwords=passwords)
 
 
 async def status(haproxy: HAProxy, *flags: str, url: str = "http://a.test/") -> int:
@@ -88,13 +87,6 @@ async def test_new_password_closes_the_route_even_if_the_reload_fails(
     state = RouterState(9, node.state.settings, (protected(backend, STAGING, users=f"ana:{BCRYPT}"),))
     assert (await node.proxy.apply(state)).errors
     assert await status(haproxy) == 401
-
-
-async def test_router_that_ignores_the_password_refuses_all_clients(node: RouterNode, haproxy: HAProxy):
-    routes = STAGING, replace(STAGING, host="b.test", allow=("127.0.0.0/8",))
-    sent = [replace(closed_for_earlier_routers(route), password="") for route in routes]
-    await node.apply(service("web", sent, await node.backend("web")))
-    assert [await status(haproxy, *ANA, url=f"http://{route.host}/") for route in routes] == [403, 403]
 
 
 async def test_password_works_with_paths_allow_lists_redirects_and_challenges(node: RouterNode, haproxy: HAProxy):

@@ -6,9 +6,7 @@ from itertools import pairwise
 import pytest
 
 from core.clock import SECOND
-from core.levels import LEVEL_0_4
 from core.model import (
-    NodeReport,
     Placement,
     RestartCondition,
     RestartPolicy,
@@ -21,7 +19,6 @@ from core.model import (
     UpdateConfig,
     UpdateState,
 )
-from core.model.status import ReportCode
 from core.settings.releases import Cause, Revert, State
 from manager.diagnosis import of_service
 from tests.support.memory.releases import migration, server
@@ -102,16 +99,6 @@ def test_stop_first_update_stops_no_task_while_a_retry_waits() -> None:
     site.run(55)
     assert (len(site.failed_on), site.running_images("web")) == (2, ["web:1", "web:1"])
     assert site.finish(2).state == State.SUCCEEDED
-
-
-@pytest.mark.parametrize(("level", "state"), [(LEVEL_0_4, State.SUCCEEDED), (LEVEL_0_4 + 1, State.REVERTED)])
-def test_disk_report_of_an_earlier_version_excuses_a_crash(level: int, state: State) -> None:
-    site = FaultySite(CRASH)
-    for node in list(site.store.nodes()):
-        description = replace(node.description, level=level, reports=(NodeReport(ReportCode.DISK, "86 % full"),))
-        site.change_node(node.id, description=description)
-    site.deploy(server("web", "web:1"))
-    assert site.deploy(server("web", "web:2")).state == state
 
 
 @pytest.mark.parametrize("is_job", [False, True])

@@ -116,15 +116,6 @@ def test_router_without_tls_needs_no_certificates(world: World) -> None:
     assert set(world.names) == {"a.example.com", ROOT}
 
 
-def test_cluster_of_an_older_level_gets_certificates_once_its_level_rises(world: World) -> None:
-    world.write(lambda tx: tx.change(tx.cluster, level=4))
-    world.route("a", Route("a.example.com"))
-    assert not world.names
-    world.write(lambda tx: tx.change(tx.cluster, level=5))
-    world.wait(1)
-    assert set(world.names) == {"a.example.com"}
-
-
 def test_host_never_gets_the_wildcard_certificate_of_another_route(world: World) -> None:
     world.route("a", Route("*.example.com"))
     world.route("b", Route("b.example.com"))

@@ -7,7 +7,6 @@ import pytest
 
 from core.clock import SECOND
 from core.model import (
-    Cluster,
     FailureAction,
     Placement,
     ResourceRequirements,
@@ -284,15 +283,13 @@ def test_autoscaler_forgets_removed_services(web: Web) -> None:
     assert web.cluster.readings.status([]) == []
 
 
-def stored_by_an_earlier_version(labels: dict[str, str], level: int = 5) -> Web:
+def stored_by_an_earlier_version(labels: dict[str, str]) -> Web:
     web = Web(web_spec(1, labels={}))
-    web.cluster.write(lambda tx: tx.change(tx.get(Cluster, "cluster"), level=level))
     web.cluster.write(lambda tx: tx.change(web.service, spec=web_spec(1, labels=labels)))
     return web
 
 
-def test_stored_labels_take_effect_at_level_5() -> None:
-    assert stored_by_an_earlier_version(LABELS, level=4).run(90, cpus=1) == [1]
+def test_stored_labels_take_effect() -> None:
     web = stored_by_an_earlier_version(LABELS)
     assert web.run(30) == [1, 2]
     assert web.service.autoscale.reason == "the range is 2-10"

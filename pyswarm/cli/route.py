@@ -87,7 +87,7 @@ def _certificate(certificate: api.ServedCertificate | None, now: float) -> str:
 
 
 def _state(item: api.Route) -> str:
-    if any(finding.get("Code") == "maintenance" for finding in item["Findings"]):
+    if any(finding["Code"] == "maintenance" for finding in item["Findings"]):
         return "maintenance"
     if item["Answers"]:
         return "ready"

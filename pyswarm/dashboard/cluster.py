@@ -10,7 +10,9 @@ from pyswarm.client.connection import ApiPath
 from pyswarm.common import api
 
 T = TypeVar("T")
-_UNKNOWN: api.ServiceStatus = {"Phase": "starting", "Running": 0, "Desired": 0, "Completed": 0, "Done": 0, "Total": 0}
+_UNKNOWN = api.ServiceStatus(
+    ServiceID="", ServiceName="", Phase="starting", Running=0, Desired=0, Completed=0, Done=0, Total=0, Active=0
+)
 
 
 @dataclass

@@ -32,7 +32,7 @@ def _lines(router: api.Router) -> Iterator[str]:
     yield f"Trusted proxies: {', '.join(spec['TrustedProxies']) or 'none'}"
     if balancers := spec.get("ProxyProtocolFrom"):
         yield f"PROXY protocol:\tfrom {', '.join(balancers)}"
-        if router.get("ProxyProtocolSkipsNodes"):
+        if router["ProxyProtocolSkipsNodes"]:
             yield "\t\tnot from a node, unless it is named by its own address"
     yield f"Access log:\t{'on' if spec.get('AccessLog') else 'off'}"
     yield f"Replicas:\t{_wanted_replicas(router)}"

@@ -102,7 +102,7 @@ def _print_included_nodes(router: api.Router, nodes: Sequence[api.Node]) -> None
         included = [address for address in addresses if address in network]
         if not included:
             continue
-        if network.num_addresses > 1 and router.get("ProxyProtocolSkipsNodes"):
+        if network.num_addresses > 1 and router["ProxyProtocolSkipsNodes"]:
             print_text(f"The nodes in {network} are left out. If a balancer runs on a node, name its address too.")
             continue
         warning = (

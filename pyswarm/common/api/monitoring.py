@@ -8,11 +8,10 @@ Subject = TypedDict("Subject", {"Type": str, "Name": str, "ID": str}, total=Fals
 
 
 class Finding(TypedDict):
-    """A finding. Daemons of version 0.3.0 call its `Code` `Kind`."""
-
-    Code: NotRequired[str]
-    Kind: NotRequired[str]
-    Severity: NotRequired[str]
+    Code: str
+    Kind: str
+    """The same as `Code`."""
+    Severity: str
     Message: str
     Subject: NotRequired[Subject]
     Services: NotRequired[list[str]]
@@ -64,9 +63,7 @@ class Slot(TypedDict):
     Abandoned: NotRequired[bool]
 
 
-class ServiceStatus(TypedDict, total=False):
-    """The status of a service. For daemons of version 0.3.0, clients compute the keys that they need."""
-
+class ServiceStatus(TypedDict):
     ServiceID: str
     ServiceName: str
     Phase: str
@@ -76,13 +73,13 @@ class ServiceStatus(TypedDict, total=False):
     Done: int
     Total: int
     Active: int
-    Cause: Finding
-    Abandoned: int
-    UpdateFailure: str
-    Awaits: str
-    Rejections: int
-    FetchedAt: int
-    Slots: list[Slot]
+    Cause: NotRequired[Finding]
+    Abandoned: NotRequired[int]
+    UpdateFailure: NotRequired[str]
+    Awaits: NotRequired[str]
+    Rejections: NotRequired[int]
+    FetchedAt: NotRequired[int]
+    Slots: NotRequired[list[Slot]]
 
 
 NotifierSpec = TypedDict("NotifierSpec", {"Name": str, "Labels": Labels, "Heartbeat": bool, "Team": NotRequired[str]})

@@ -27,7 +27,7 @@ class Route(TypedDict):
     Headers: NotRequired[Sequence[str]]
     Compress: NotRequired[bool]
     Page: NotRequired[str]
-    Hold: NotRequired[int]
+    Hold: int
     Rate: NotRequired[str]
     ServiceID: str
     ServiceName: str
@@ -83,7 +83,7 @@ class Router(Meta):
     Replicas: int | None
     DefaultImage: RouterImage | None
     ACMEAccount: AcmeAccount | None
-    ProxyProtocolSkipsNodes: NotRequired[bool]
+    ProxyProtocolSkipsNodes: bool
     IsImageGivenUp: bool
     Problem: str
 

@@ -207,7 +207,7 @@ class Image(Meta):
     WantedCopies: int
     Holders: list[ImageHolder]
     UsedBy: list[str]
-    Services: NotRequired[list[str]]
+    Services: list[str]
     Release: NotRequired[ImageRelease]
     Problem: str
 

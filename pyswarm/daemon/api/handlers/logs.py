@@ -66,7 +66,7 @@ async def stream_log(
         try:
             async with aclosing(batches):
                 async for lines in batches:
-                    found = matching(lines, grep)  # nodes and leaders of earlier versions send all lines
+                    found = matching(lines, grep)  # the nodes filter only their tasks' lines, not warnings
                     await response.write(log_data(found, pack, timestamps=timestamps, details=details))
         except PyswarmError as error:
             await response.write(pack(SYSTEM, error_text(error.message)))

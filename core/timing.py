@@ -144,7 +144,7 @@ def timing(nodes: int, tasks: int = 0, factor: int = 1, heartbeat_period: int = 
     `factor` is the manager's `--timeout-factor`. `heartbeat_period` (ns) is the cluster's setting.
 
     The heartbeat period is at least 1 ms for each node, rounded up to a step. The jitter is 2 ms for each node, rounded
-    down: agents of version 0.2.0 double their ping time if there is any jitter, which the takeover grace must cover.
+    down, so that a small cluster has none.
     """
     nodes_rounded_down = nodes // _NODES_PER_STEP * _NODES_PER_STEP
     nodes_rounded_up = -(-nodes // _NODES_PER_STEP) * _NODES_PER_STEP

@@ -7,7 +7,6 @@ from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
-from cryptography.x509.oid import AttributeOID
 
 from core.errors import InvalidArgument
 
@@ -17,7 +16,6 @@ _MIN_RSA = 2048
 _MAX_RSA = 8192
 MAX_CSR_SIZE = 8192
 """The maximum size of a certificate request, in bytes."""
-_NO_START_DATE = x509.Attribute(AttributeOID.UNSTRUCTURED_NAME, b"no start date")
 _SIGNED_PREFIX = b"pyswarm certificate request\0"
 """Keeps the signatures of requests apart from those of TLS, which uses the same key."""
 
@@ -33,20 +31,11 @@ def key_pem(key: SigningKey) -> bytes:
 def new_key_and_csr() -> tuple[bytes, bytes]:
     """Return a new private key and a certificate request for this key, both in PEM.
 
-    The request has no name, because the signer sets it. It asks for a certificate without a start date.
+    The request has no name, because the signer sets it.
     """
     key = new_key()
-    builder = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([]))
-    request = builder.add_attribute(_NO_START_DATE.oid, _NO_START_DATE.value).sign(key, hashes.SHA256())
+    request = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([])).sign(key, hashes.SHA256())
     return key_pem(key), request.public_bytes(Encoding.PEM)
-
-
-def asks_for_no_start_date(csr_pem: bytes) -> bool:
-    """Return false for requests of nodes before 0.7.0, which compute the time of their renewal from the start date."""
-    try:
-        return _NO_START_DATE in x509.load_pem_x509_csr(csr_pem).attributes
-    except ValueError:
-        return False
 
 
 def sign_request(private_key: bytes, csr_pem: bytes) -> bytes:

@@ -18,12 +18,12 @@ from core.clock import SECOND
 from core.errors import FailedPrecondition, InvalidArgument
 from core.ids import base36
 from identity.certificates import load_certificate, load_certificates, signed_by, to_pem, validity_of
-from identity.keys import asks_for_no_start_date, key_pem, load_signing_key, new_key, requested_key
+from identity.keys import key_pem, load_signing_key, new_key, requested_key
 from identity.model import NodeIdentity, role_name
 
 HOUR = 3600 * SECOND
 BACKDATE = HOUR
-"""The certificates of nodes before 0.7.0 become valid this many ns before their creation."""
+"""Stored certificates from managers before 0.7.0 have become valid this many ns before their creation."""
 ROOT_LIFETIME = 20 * 365 * 24 * HOUR
 ROOT_NAME = "swarm-ca"
 _NO_START = 0
@@ -79,9 +79,8 @@ def issue(
     uses = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
     issuer_key = load_signing_key(root_key)
     key = requested_key(csr_pem)
-    begins = _NO_START if asks_for_no_start_date(csr_pem) else now - BACKDATE
     certificate = (
-        _builder(subject, root.subject, key, begins, expires)
+        _builder(subject, root.subject, key, _NO_START, expires)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_key_usage(signs_certificates=False), critical=True)
         .add_extension(x509.ExtendedKeyUsage(uses), critical=False)

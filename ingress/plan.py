@@ -20,10 +20,7 @@ ExportKey = tuple[str, int]
 """Task ID and container port. For a UDP port, UDP_SUFFIX follows the task ID."""
 
 UDP_SUFFIX = "/udp"
-"""For a UDP port, a relay adds this suffix to the task ID that it sends to another relay.
-
-Older relays, which serve only TCP ports, find no task with this ID and refuse the connection.
-"""
+"""For a UDP port, a relay adds this suffix to the task ID that it sends to another relay."""
 
 
 class Local(NamedTuple):
@@ -91,9 +88,7 @@ def plan(state: IngressState, node_id: str) -> Plan:
         routes = [route for backend in port.backends if (route := _route(backend, node_id, suffix)) is not None]
         for backend in port.backends:
             if backend.node_id == node_id and backend.address:
-                # Relays of earlier versions do not know `proxy_port`.
-                numbers = filter(None, (backend.target_port, backend.proxy_port))
-                exports.update({(backend.task_id + suffix, number): backend.address for number in numbers})
+                exports[backend.task_id + suffix, backend.proxy_port or backend.target_port] = backend.address
         listeners[binding] = (*listeners.get(binding, ()), *routes)
         if any(backend.proxy_port for backend in port.backends):
             proxied[binding] = 2

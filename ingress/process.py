@@ -40,7 +40,7 @@ async def spawn(
 
 
 async def protect(relay_pid: int) -> None:
-    """Let the relay outlive a task that takes all memory or CPU. An earlier version may have started the relay."""
+    """Let the relay outlive a task that takes all memory or CPU."""
     protect_from_oom_killer(relay_pid)
     await asyncio.to_thread(reserve_for_relay, relay_pid)
 

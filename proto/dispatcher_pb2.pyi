@@ -164,23 +164,17 @@ class Register(_message.Message):
 
     DESCRIPTION_FIELD_NUMBER: _builtins.int
     ADDR_FIELD_NUMBER: _builtins.int
-    ACCEPTS_INGRESS_CHANGES_FIELD_NUMBER: _builtins.int
     STANDBY_FIELD_NUMBER: _builtins.int
     HAS_TASKS_FIELD_NUMBER: _builtins.int
-    ACCEPTS_IMAGES_FIELD_NUMBER: _builtins.int
     MACHINE_ID_FIELD_NUMBER: _builtins.int
     addr: _builtins.str
     """the node's advertised address; empty: the source address of the connection"""
-    accepts_ingress_changes: _builtins.bool
-    """the node receives `DispatcherMessage.ingress_change` instead of `ingress`"""
     standby: _builtins.bool
     """A follower answers only when it becomes the leader, or when the agent sends another message. A manager that
-    leads already refuses the registration. Older managers ignore this field.
+    leads already refuses the registration.
     """
     has_tasks: _builtins.bool
-    """the node probably has its tasks already, and handles `Assignments.running`"""
-    accepts_images: _builtins.bool
-    """the node handles `DispatcherMessage.images`"""
+    """the node probably has its tasks already, so it gets `Assignments.running`"""
     machine_id: _builtins.str
     """identifies the hardware; empty if unknown"""
     @_builtins.property
@@ -190,15 +184,13 @@ class Register(_message.Message):
         *,
         description: _model_pb2.NodeDescription | None = ...,
         addr: _builtins.str = ...,
-        accepts_ingress_changes: _builtins.bool = ...,
         standby: _builtins.bool = ...,
         has_tasks: _builtins.bool = ...,
-        accepts_images: _builtins.bool = ...,
         machine_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["description", b"description"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_images", b"accepts_images", "accepts_ingress_changes", b"accepts_ingress_changes", "addr", b"addr", "description", b"description", "has_tasks", b"has_tasks", "machine_id", b"machine_id", "standby", b"standby"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addr", b"addr", "description", b"description", "has_tasks", b"has_tasks", "machine_id", b"machine_id", "standby", b"standby"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -206,7 +198,7 @@ Global___Register: _TypeAlias = Register  # noqa: Y015
 
 @_typing.final
 class Heartbeat(_message.Message):
-    """Both times are nanoseconds since the epoch, and 0 before version 0.7.0."""
+    """Both times are nanoseconds since the epoch."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -283,7 +275,6 @@ class DispatcherMessage(_message.Message):
     INFO_FIELD_NUMBER: _builtins.int
     ASSIGNMENTS_FIELD_NUMBER: _builtins.int
     STATUS_ACK_FIELD_NUMBER: _builtins.int
-    INGRESS_FIELD_NUMBER: _builtins.int
     LOGS_FIELD_NUMBER: _builtins.int
     NETWORKS_FIELD_NUMBER: _builtins.int
     INVITATION_FIELD_NUMBER: _builtins.int
@@ -306,8 +297,6 @@ class DispatcherMessage(_message.Message):
     @_builtins.property
     def status_ack(self) -> Global___StatusAck: ...
     @_builtins.property
-    def ingress(self) -> _model_pb2.IngressState: ...
-    @_builtins.property
     def logs(self) -> Global___LogSubscription: ...
     @_builtins.property
     def invitation(self) -> _streams_pb2.StreamInvitation: ...
@@ -315,15 +304,11 @@ class DispatcherMessage(_message.Message):
     def ingress_change(self) -> _model_pb2.IngressChange: ...
     @_builtins.property
     def volumes(self) -> _model_pb2.VolumeOrders:
-        """For nodes with the volume feature `homes`, once the cluster has feature level 5. Sent before the tasks that
-        use the volumes.
-        """
+        """Sent before the tasks that use the volumes."""
 
     @_builtins.property
     def images(self) -> _model_pb2.ImageOrders:
-        """After `Register.accepts_images`, at feature level 5: at the start of the session, and when the node's own
-        orders change. Sent before the tasks that use the images.
-        """
+        """Sent at the start of the session, and when the node's own orders change, before the tasks that use the images."""
 
     @_builtins.property
     def router_change(self) -> Global___RouterChange:
@@ -342,7 +327,6 @@ class DispatcherMessage(_message.Message):
         info: Global___SessionInfo | None = ...,
         assignments: Global___Assignments | None = ...,
         status_ack: Global___StatusAck | None = ...,
-        ingress: _model_pb2.IngressState | None = ...,
         logs: Global___LogSubscription | None = ...,
         networks: _builtins.bytes = ...,
         invitation: _streams_pb2.StreamInvitation | None = ...,
@@ -353,11 +337,11 @@ class DispatcherMessage(_message.Message):
         steady_time: _builtins.int = ...,
         following: _abc.Iterable[Global___DispatcherMessage] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["assignments", b"assignments", "body", b"body", "images", b"images", "info", b"info", "ingress", b"ingress", "ingress_change", b"ingress_change", "invitation", b"invitation", "logs", b"logs", "networks", b"networks", "router_change", b"router_change", "status_ack", b"status_ack", "steady_time", b"steady_time", "volumes", b"volumes", "welcome", b"welcome"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["assignments", b"assignments", "body", b"body", "images", b"images", "info", b"info", "ingress_change", b"ingress_change", "invitation", b"invitation", "logs", b"logs", "networks", b"networks", "router_change", b"router_change", "status_ack", b"status_ack", "steady_time", b"steady_time", "volumes", b"volumes", "welcome", b"welcome"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignments", b"assignments", "body", b"body", "following", b"following", "images", b"images", "info", b"info", "ingress", b"ingress", "ingress_change", b"ingress_change", "invitation", b"invitation", "logs", b"logs", "networks", b"networks", "router_change", b"router_change", "status_ack", b"status_ack", "steady_time", b"steady_time", "volumes", b"volumes", "welcome", b"welcome"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignments", b"assignments", "body", b"body", "following", b"following", "images", b"images", "info", b"info", "ingress_change", b"ingress_change", "invitation", b"invitation", "logs", b"logs", "networks", b"networks", "router_change", b"router_change", "status_ack", b"status_ack", "steady_time", b"steady_time", "volumes", b"volumes", "welcome", b"welcome"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["welcome", "info", "assignments", "status_ack", "ingress", "logs", "networks", "invitation", "ingress_change", "volumes", "images", "router_change", "steady_time"]  # noqa: Y015
+    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["welcome", "info", "assignments", "status_ack", "logs", "networks", "invitation", "ingress_change", "volumes", "images", "router_change", "steady_time"]  # noqa: Y015
     _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_body) -> _WhichOneofReturnType_body | None: ...
 
@@ -1259,11 +1243,8 @@ class LogSubscription(_message.Message):
     TASK_IDS_FIELD_NUMBER: _builtins.int
     OPTIONS_FIELD_NUMBER: _builtins.int
     CLOSE_FIELD_NUMBER: _builtins.int
-    ACCEPTS_BLOCKS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     close: _builtins.bool
-    accepts_blocks: _builtins.bool
-    """whether the leader reads PublishLogsRequest.block"""
     @_builtins.property
     def task_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """added to the tasks of the subscription"""
@@ -1277,11 +1258,10 @@ class LogSubscription(_message.Message):
         task_ids: _abc.Iterable[_builtins.str] | None = ...,
         options: Global___LogOptions | None = ...,
         close: _builtins.bool = ...,
-        accepts_blocks: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_blocks", b"accepts_blocks", "close", b"close", "id", b"id", "options", b"options", "task_ids", b"task_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["close", b"close", "id", b"id", "options", b"options", "task_ids", b"task_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1408,7 +1388,6 @@ class PublishLogsRequest(_message.Message):
 
     SESSION_ID_FIELD_NUMBER: _builtins.int
     SUBSCRIPTION_ID_FIELD_NUMBER: _builtins.int
-    LINES_FIELD_NUMBER: _builtins.int
     DONE_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
     BLOCK_FIELD_NUMBER: _builtins.int
@@ -1419,24 +1398,19 @@ class PublishLogsRequest(_message.Message):
     error: _builtins.str
     """why a task's log cannot be read, for the user"""
     @_builtins.property
-    def lines(self) -> _containers.RepeatedCompositeFieldContainer[Global___LogLine]:
-        """instead of block, for leaders and from nodes before version 0.7.0"""
-
-    @_builtins.property
     def block(self) -> Global___LogBlock: ...
     def __init__(
         self,
         *,
         session_id: _builtins.str = ...,
         subscription_id: _builtins.str = ...,
-        lines: _abc.Iterable[Global___LogLine] | None = ...,
         done: _builtins.bool = ...,
         error: _builtins.str = ...,
         block: Global___LogBlock | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["block", b"block"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["block", b"block", "done", b"done", "error", b"error", "lines", b"lines", "session_id", b"session_id", "subscription_id", b"subscription_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["block", b"block", "done", b"done", "error", b"error", "session_id", b"session_id", "subscription_id", b"subscription_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -56,8 +56,8 @@ class DispatcherServicer:
 
     def Session(self, request_iterator, context):
         """The agent sends Register first. The leader answers with Welcome, a COMPLETE Assignments and an IngressChange.
-        Older agents get an IngressState, not an IngressChange. A manager that is not the leader answers UNAVAILABLE, with
-        the leader's host:port in the trailing metadata if it is known.
+        A manager that is not the leader answers UNAVAILABLE, with the leader's host:port in the trailing metadata if it
+        is known.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

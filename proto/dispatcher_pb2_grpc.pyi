@@ -33,8 +33,8 @@ class DispatcherStub:
     def __new__(cls, channel: _aio.Channel) -> DispatcherAsyncStub: ...
     Session: _grpc.StreamStreamMultiCallable[_dispatcher_pb2.AgentMessage, _dispatcher_pb2.DispatcherMessage]
     """The agent sends Register first. The leader answers with Welcome, a COMPLETE Assignments and an IngressChange.
-    Older agents get an IngressState, not an IngressChange. A manager that is not the leader answers UNAVAILABLE, with
-    the leader's host:port in the trailing metadata if it is known.
+    A manager that is not the leader answers UNAVAILABLE, with the leader's host:port in the trailing metadata if it
+    is known.
     """
     PublishLogs: _grpc.StreamUnaryMultiCallable[_dispatcher_pb2.PublishLogsRequest, _dispatcher_pb2.PublishLogsResponse]
     """Sends the lines for a LogSubscription. INVALID_ARGUMENT if the session or the subscription is not the node's."""
@@ -48,8 +48,8 @@ class DispatcherAsyncStub(DispatcherStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     Session: _aio.StreamStreamMultiCallable[_dispatcher_pb2.AgentMessage, _dispatcher_pb2.DispatcherMessage]  # type: ignore[assignment]
     """The agent sends Register first. The leader answers with Welcome, a COMPLETE Assignments and an IngressChange.
-    Older agents get an IngressState, not an IngressChange. A manager that is not the leader answers UNAVAILABLE, with
-    the leader's host:port in the trailing metadata if it is known.
+    A manager that is not the leader answers UNAVAILABLE, with the leader's host:port in the trailing metadata if it
+    is known.
     """
     PublishLogs: _aio.StreamUnaryMultiCallable[_dispatcher_pb2.PublishLogsRequest, _dispatcher_pb2.PublishLogsResponse]  # type: ignore[assignment]
     """Sends the lines for a LogSubscription. INVALID_ARGUMENT if the session or the subscription is not the node's."""
@@ -66,8 +66,8 @@ class DispatcherServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_dispatcher_pb2.DispatcherMessage], _abc.AsyncIterator[_dispatcher_pb2.DispatcherMessage]]:
         """The agent sends Register first. The leader answers with Welcome, a COMPLETE Assignments and an IngressChange.
-        Older agents get an IngressState, not an IngressChange. A manager that is not the leader answers UNAVAILABLE, with
-        the leader's host:port in the trailing metadata if it is known.
+        A manager that is not the leader answers UNAVAILABLE, with the leader's host:port in the trailing metadata if it
+        is known.
         """
 
     @_abc_1.abstractmethod

@@ -171,7 +171,7 @@ class TaskUsage(_message.Message):
     service_id: _builtins.str
     container_id: _builtins.str
     held_memory: _builtins.int
-    """anonymous and shared memory, without any cached files; 0 before version 0.6.0"""
+    """anonymous and shared memory, without any cached files"""
     @_builtins.property
     def usage(self) -> Global___Usage: ...
     def __init__(

@@ -122,7 +122,6 @@ class Agent:
         clocks = ClockFollower(steady_clock, clock) if steady_clock is not None else None
         self._followers += [clocks] if clocks is not None else []
         self._heartbeat: Callable[[], pb.Heartbeat] = clocks.heartbeat if clocks is not None else pb.Heartbeat
-        self._accepts_images = images is not None
         self._version = version
         self._machine_id = machine_id
         self._node = NodeWatch(executor, own_networks, volumes, self.reconnect, errors, reports, shortages, overloads)
@@ -297,8 +296,6 @@ class Agent:
             description=codec.encode(description),
             addr=self.addr,
             machine_id=self._machine_id,
-            accepts_ingress_changes=True,
-            accepts_images=self._accepts_images,
         )
 
     # The next methods implement `worker.session.session.Handler`.

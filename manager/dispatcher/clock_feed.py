@@ -9,10 +9,8 @@ from dataclasses import replace
 from weakref import WeakSet
 
 from core.clock import SECOND
-from core.levels import LEVEL_0_7
 from manager.dispatcher.feed import Feed, Session, Term
 from manager.rules.cluster_time import cluster_time
-from manager.state.store.level import level_of
 from proto import dispatcher_pb2 as pb
 
 LONGEST_DELAY = SECOND
@@ -34,7 +32,7 @@ class ClockFeed(Feed):
         return (pb.DispatcherMessage(steady_time=self.term.clock.now()),)
 
     def _receive(self, session: Session, heartbeat: pb.Heartbeat) -> None:
-        if not heartbeat.system_time:  # before version 0.7.0
+        if not heartbeat.system_time:  # the agent was built without a steady clock
             return
         steady = self.term.clock.now()
         if abs(steady - heartbeat.steady_time) > LONGEST_DELAY:
@@ -48,7 +46,7 @@ class ClockFeed(Feed):
         if node is None:
             return
         difference = to_store(node.clock_difference, measured)
-        if difference != node.clock_difference and level_of(self.term.store) >= LEVEL_0_7:
+        if difference != node.clock_difference:
             self.term.update_node(node_id, "clock", lambda _, stored: replace(stored, clock_difference=difference))
 
 

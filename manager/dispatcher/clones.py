@@ -4,8 +4,8 @@ A copy has the node's certificate, so only the hardware tells the machines apart
 is down, and then continues it. If the first machine keeps sending heartbeats instead, the second is a clone. The clone
 stores this result itself (pyswarm.daemon.node.clones), so it also stays out while the first machine is off.
 
-A node before version 0.5.0 names no hardware, so it looks like a second machine after a change of its address. It waits
-just as long, but the node is not marked as down meanwhile, and so keeps its tasks.
+A node that names no hardware looks like a second machine after a change of its address. It waits just as long, but the
+node is not marked as down meanwhile, and so keeps its tasks.
 """
 
 from collections.abc import Mapping
@@ -13,7 +13,6 @@ from dataclasses import replace
 
 from core.clock import SECOND
 from core.errors import AlreadyExists, FailedPrecondition
-from core.levels import LEVEL_0_5
 from core.logs import logger
 from core.model import Node, NodeState
 from manager.dispatcher.liveness import Liveness
@@ -22,7 +21,6 @@ from manager.dispatcher.session import AgentSession
 from manager.dispatcher.writes import NodeWriter
 from manager.rules.nodes import hostname_of
 from manager.state.store import View
-from manager.state.store.level import level_of
 
 REPORTED_FOR = 60 * SECOND
 """How long (ns) a clone is reported after its last call."""
@@ -74,7 +72,7 @@ class Clones:
             node = self._view.node(node_id)
             if node is None or not (recent or node.clones):
                 del self._last_calls[node_id]
-            elif level_of(self._view) >= LEVEL_0_5:
+            else:
                 self._writer.update(node_id, "clones", self._with_clones)
 
     def _runs_beside(self, session: AgentSession, machine: Machine, now: int) -> bool:

@@ -10,7 +10,6 @@ from core.errors import InvalidArgument, PermissionDenied
 from core.model import HiddenFiles, Task, TaskState, TaskStatus
 from core.settings.ready import MAX_OPEN_PORTS
 from manager.state.store import Transaction, View
-from manager.state.store.older_texts import status_with_code
 from proto import dispatcher_pb2 as pb
 
 MAX_TEXT = 1_000
@@ -37,7 +36,7 @@ def read_report(report: pb.StatusReport, node_id: str, view: View) -> dict[str, 
             continue
         if task.node_id != node_id:
             raise PermissionDenied(f"task {task.id} is not assigned to node {node_id}")
-        status = status_with_code(_checked(decode(TaskStatus, update.status)))
+        status = _checked(decode(TaskStatus, update.status))
         if _changes(status, task):
             statuses[task.id] = status
     return statuses

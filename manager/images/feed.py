@@ -6,7 +6,6 @@ from weakref import WeakKeyDictionary
 from core.codec import encode
 from core.docker.images import KEPT_BUILDS, MIN_AGE, images_of
 from core.ids import IdSource
-from core.levels import LEVEL_0_3
 from core.model import Image, Task
 from manager.dispatcher.feed import Feed, Session, Term
 from manager.images.cache import is_cache_on, switches_cache
@@ -16,7 +15,6 @@ from manager.images.node_orders import ImageChanges, NodeImageOrders
 from manager.images.orders import record_status
 from manager.state.replicator import Replicator
 from manager.state.store import Commit, Transaction
-from manager.state.store.level import level_of
 from manager.storage.feed import VolumeFeed
 from proto import dispatcher_pb2 as pb
 from proto import model_pb2
@@ -50,14 +48,9 @@ class ImageFeed(Feed):
 
     def open(self, session: Session, registration: pb.Register) -> None:
         self._sent[session] = NodeImageOrders(session.node_id)
-        self._sent[session].is_accepted = registration.accepts_images
 
     def next(self, session: Session) -> list[pb.DispatcherMessage]:
-        """Return nothing if the node or the cluster is too old for images."""
-        sent, store = self._sent[session], self.term.store
-        if not sent.is_accepted or level_of(store) < LEVEL_0_3:
-            return []
-        orders = sent.next(store, self._volumes.sent.get(session), self._downloads.find)
+        orders = self._sent[session].next(self.term.store, self._volumes.sent.get(session), self._downloads.find)
         return [] if orders is None else [pb.DispatcherMessage(images=encode(orders))]
 
     def _send_to_all(self) -> None:

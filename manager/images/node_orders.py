@@ -63,8 +63,6 @@ class NodeImageOrders:
 
     def __init__(self, node_id: str) -> None:
         self._node_id = node_id
-        self.is_accepted = False
-        """Whether the agent handles orders about images."""
         self._is_first = True
         self._sent: dict[str, ImageOrder] = {}
         self._outdated: set[str] = set()

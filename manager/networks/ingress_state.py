@@ -23,7 +23,7 @@ from core.model import (
 from core.settings import port_handover
 from core.settings.proxy_protocol import proxy_versions, router_proxy_port
 from core.settings.routes import is_router
-from core.transport.port_table import Ports, PortTable, item_of
+from core.transport.port_table import Ports, PortTable
 from manager.networks.change_log import Log
 from manager.rules.clients import is_reachable, may_get_clients, with_affected_tasks
 from manager.rules.handover import active_ports
@@ -48,10 +48,8 @@ class IngressTable:
         self._ports: Log[Ports] = Log()
         """The ports of services and tasks, by their ids."""
         self._nodes: Log[str] = Log()
-        self._messages: dict[tuple[int, int | None, bool], pb.DispatcherMessage] = {}
+        self._messages: dict[tuple[int, int | None], pb.DispatcherMessage] = {}
         """A cache for `message_since`, because many nodes receive the same changes."""
-        self._whole: dict[bool, pb.DispatcherMessage] = {}
-        """A cache for `whole_message`."""
         for node in view.nodes():
             self._add_node(node.id, version)
         for service in view.services():
@@ -80,7 +78,6 @@ class IngressTable:
         if is_new:
             self.version = version
             self._messages.clear()
-            self._whole.clear()
         return Change(is_new, tuple(stopping))
 
     @property
@@ -94,32 +91,20 @@ class IngressTable:
     def published_ports(self) -> set[Binding]:
         return {port.binding for port in self._table.published()}
 
-    def whole_message(self, host_addresses: bool) -> pb.DispatcherMessage:
-        """Return the message for nodes with an older version of pyswarm, which accept no IngressChange."""
-        if host_addresses not in self._whole:
-            state = self.state()
-            state = state if host_addresses else replace(state, ports=_on_all_addresses(state.ports))
-            self._whole[host_addresses] = pb.DispatcherMessage(ingress=encode(state))
-        return self._whole[host_addresses]
-
-    def message_since(self, version: int, nodes_since: int | None, host_addresses: bool) -> pb.DispatcherMessage:
+    def message_since(self, version: int, nodes_since: int | None) -> pb.DispatcherMessage:
         """Return the changes after `version`, or the whole state if necessary.
 
         The message contains the nodes that have changed after the version `nodes_since`, or no nodes if this is None.
-        Unless `host_addresses` is true, ports with a host address count as not published.
         """
         if version < self._ports.forgotten or (nodes_since is not None and -1 < nodes_since < self._nodes.forgotten):
             version, nodes_since = -1, None if nodes_since is None else -1
-        known = version, nodes_since, host_addresses
+        known = version, nodes_since
         if known not in self._messages:
             self._messages[known] = pb.DispatcherMessage(ingress_change=encode(self._change_since(*known)))
         return self._messages[known]
 
-    def _change_since(self, version: int, nodes_since: int | None, host_addresses: bool) -> IngressChange:
+    def _change_since(self, version: int, nodes_since: int | None) -> IngressChange:
         items, removed = self._ports.since(version)
-        if not host_addresses:
-            removed = [*removed, *(item_of(item[0]) for item in items if not _on_all_addresses(item))]
-            items = [_on_all_addresses(item) for item in items]
         nodes, removed_nodes = self._nodes.since(nodes_since) if nodes_since is not None else ([], [])
         ports = tuple(port for item in items for port in item)
         if version == -1:
@@ -190,10 +175,6 @@ def _published(service_id: str, port: PortConfig, *backends: Backend) -> Publish
     return PublishedPort(service_id, port.protocol, port.published_port, backends, host_ip=port.host_ip)
 
 
-def _on_all_addresses(ports: Ports) -> Ports:
-    return tuple(port for port in ports if not port.host_ip)
-
-
 def _reachability(node: Node) -> tuple[str, bool]:
     return node.status.addr, node.status.state is NodeState.DOWN
 
@@ -208,10 +189,6 @@ class NodePorts:
     """Creates the messages about published ports for one connection of a node."""
 
     def __init__(self) -> None:
-        self.accepts_changes = False
-        """Whether the node's version of pyswarm accepts an IngressChange."""
-        self.accepts_host_addresses = False
-        """Whether it supports ports with a host address. Earlier versions would open them on all addresses."""
         self._version = -1
         """The version of the last message."""
         self._has_nodes = False
@@ -222,21 +199,12 @@ class NodePorts:
         The node receives the ids of all nodes once it has a published task. Its relay needs them to accept the
         connections that other nodes forward.
         """
-        if not self.accepts_changes:
-            if self._version == table.version:
-                return None
-            self._version = table.version
-            return table.whole_message(self.accepts_host_addresses)
         needs_nodes = self._has_nodes or any(map(is_published, tasks))
         if self._version == table.version and self._has_nodes == needs_nodes:
             return None
         version, self._version = self._version, table.version
         if not needs_nodes:
-            return (
-                table.message_since(version, None, self.accepts_host_addresses)
-                if version < table.ports_version
-                else None
-            )
+            return table.message_since(version, None) if version < table.ports_version else None
         nodes_since = version if self._has_nodes else -1
         self._has_nodes = True
-        return table.message_since(version, nodes_since, self.accepts_host_addresses)
+        return table.message_since(version, nodes_since)

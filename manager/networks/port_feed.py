@@ -6,15 +6,12 @@ from itertools import islice
 from weakref import WeakKeyDictionary
 
 from core.codec import decode
-from core.levels import LEVEL, LEVEL_0_3
 from core.model import IngressAck, Node, PortError, PublishMode, Task, TaskState
 from manager.dispatcher.feed import Feed, Session, Term, Timer
 from manager.dispatcher.nodes import MAX_TEXT
 from manager.networks.acks import StopTimer
 from manager.networks.ingress_state import IngressTable, NodePorts
 from manager.state.store import Commit
-from manager.state.store.older_texts import with_codes
-from manager.state.version_skew import unsupported_ports
 from proto import dispatcher_pb2 as pb
 from proto import model_pb2
 
@@ -58,9 +55,7 @@ class PortFeed(Feed):
             self._stopping.begin(self._table.version, change.stopping, self._stopping.nodes)
 
     def open(self, session: Session, registration: pb.Register) -> None:
-        ports = self._sent[session] = NodePorts()
-        ports.accepts_changes = registration.accepts_ingress_changes
-        ports.accepts_host_addresses = registration.description.level >= LEVEL_0_3
+        self._sent[session] = NodePorts()
 
     def next(self, session: Session) -> list[pb.DispatcherMessage]:
         message = self._sent[session].next(self._table, self.term.store.tasks_of_node(session.node_id))
@@ -79,28 +74,24 @@ class PortFeed(Feed):
         table, sessions, self._timer = self._table, self.term.sessions, None
         if table.version == self._broadcast_version:
             return
-        change = table.message_since(self._broadcast_version, None, host_addresses=True).ByteSize()
+        size = table.message_since(self._broadcast_version, None).ByteSize()
         self._broadcast_version = table.version
-        size = 0
         for session in sessions.values():
             session.send(self._networks, self, is_broadcast=True)  # nodes need the addresses of the ports' tasks
-            size += change if self._sent[session].accepts_changes else table.whole_message(False).ByteSize()
-        pause = len(sessions) * _TIME_PER_SESSION + size / _BYTES_PER_SECOND
+        pause = len(sessions) * (_TIME_PER_SESSION + size / _BYTES_PER_SECOND)
         self._timer = self.term.call_later(pause, self._broadcast)
 
     def _receive(self, session: Session, message: model_pb2.IngressAck) -> None:
-        ack, node = decode(IngressAck, message), self.term.store.node(session.node_id)
+        ack = decode(IngressAck, message)
         self._stopping.acked(session.node_id, ack.version)
-        level = node.description.level if node is not None and node.description is not None else LEVEL
-        published = self._table.published_ports() if ack.errors or level < LEVEL else set()
+        published = self._table.published_ports() if ack.errors else set()
         errors = [error for error in ack.errors if error.binding in published]
-        errors += unsupported_ports(level, published)
         self.term.update_node(session.node_id, "port errors", lambda _, node: with_port_errors(node, errors))
 
 
 def with_port_errors(node: Node, errors: Iterable[PortError]) -> Node:
     kept = {error.binding: _shortened(error) for error in errors}
-    return with_codes(replace(node, port_errors=tuple(islice(kept.values(), MAX_PORT_ERRORS))))
+    return replace(node, port_errors=tuple(islice(kept.values(), MAX_PORT_ERRORS)))
 
 
 def _shortened(error: PortError) -> PortError:

@@ -6,8 +6,7 @@ from weakref import WeakKeyDictionary
 
 from core.codec import decode, encode
 from core.errors import InvalidArgument
-from core.levels import LEVEL_0_3
-from core.model import Cluster, HostPath, Node, NodeVolumes, Task, Volume, VolumeOrders
+from core.model import HostPath, Node, NodeVolumes, Task, Volume, VolumeOrders
 from core.settings.paths import MAX_PATHS
 from core.settings.retention import MAX_SNAPSHOTS
 from core.settings.volumes import is_name
@@ -15,7 +14,6 @@ from manager.dispatcher.feed import Feed, Session, Term
 from manager.rules.paths import data_of
 from manager.state.store import Commit, Event, EventKind, View
 from manager.state.store.kinds import STORED
-from manager.state.store.level import level_of
 from manager.storage.volumes.orders import orders_for
 from proto import dispatcher_pb2 as pb
 from proto import model_pb2
@@ -32,22 +30,17 @@ class VolumeFeed(Feed):
         super().__init__(term)
         self.receivers = {"volumes": self._receive}
         self.sent: WeakKeyDictionary[Session, VolumeOrders] = WeakKeyDictionary()
-        self._reports: WeakKeyDictionary[Session, NodeVolumes] = WeakKeyDictionary()
 
     def observe(self, commit: Commit) -> None:
         for event in commit.events:
-            if _has_new_level(event):  # the store has left out the newer parts of the reports
-                for session in self.term.sessions.values():
-                    self._store(session)
             for node_id in () if isinstance(event.object, Task) else concerned_nodes(self.term.store, event):
                 if node_id in self.term.sessions:
                     self.term.sessions[node_id].send(self)
 
     def next(self, session: Session) -> list[pb.DispatcherMessage]:
-        """Return nothing if the node or the cluster is too old for volumes."""
         store = self.term.store
         node = store.node(session.node_id)
-        if node is None or level_of(store) < LEVEL_0_3:
+        if node is None:
             return []
         orders = orders_for(store, node.id)
         if orders == self.sent.get(session):
@@ -56,12 +49,8 @@ class VolumeFeed(Feed):
         return [pb.DispatcherMessage(volumes=encode(orders))]
 
     def _receive(self, session: Session, message: model_pb2.NodeVolumes) -> None:
-        self._reports[session] = read_volumes(message)
-        self._store(session)
-
-    def _store(self, session: Session) -> None:
-        if report := self._reports.get(session):
-            self.term.update_node(session.node_id, "volumes", lambda _, node: replace(node, volumes=report))
+        report = read_volumes(message)
+        self.term.update_node(session.node_id, "volumes", lambda _, node: replace(node, volumes=report))
 
 
 def read_volumes(message: model_pb2.NodeVolumes) -> NodeVolumes:
@@ -101,10 +90,3 @@ def concerned_nodes(view: View, event: Event) -> Iterator[str]:
             yield from (node.id for node in view.nodes())
         else:
             yield from (old.node_id, item.node_id)
-    elif _has_new_level(event):
-        yield from (node.id for node in view.nodes())
-
-
-def _has_new_level(event: Event) -> bool:
-    item, old = event.object, event.old
-    return isinstance(item, Cluster) and isinstance(old, Cluster) and item.level != old.level

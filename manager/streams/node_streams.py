@@ -105,8 +105,7 @@ class Streams(StreamsServicer):
     async def open(self, node_id: str, request: StreamRequest) -> AsyncIterator[Stream]:
         """Open a stream to a node, and send `request`. The node cancels its work when the `async with` block ends.
 
-        Raises Unavailable if the node cannot be reached, and FailedPrecondition if the node's version of pyswarm does
-        not support streams. A node that does not support this kind of request also answers with FailedPrecondition.
+        Raises Unavailable if the node cannot be reached.
         """
         stream_id, invited = new_id(), _Invited(node_id)
         self._invited[stream_id] = invited

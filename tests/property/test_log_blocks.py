@@ -83,7 +83,7 @@ class Controller:
 def blocks_at_leader(node_id: str, logs: dict[str, list[LogLine]], grep: list[str], data: st.DataObject) -> list:
     pieces = {task_id: in_pieces(logs[task_id], data) for task_id in NODES[node_id]}
     options = pb.LogOptions(grep=grep)
-    request = pb.LogSubscription(id="s", task_ids=pieces, options=options, accepts_blocks=data.draw(st.booleans()))
+    request = pb.LogSubscription(id="s", task_ids=pieces, options=options)
 
     async def respond() -> list[pb.PublishLogsRequest]:
         return await Node(pieces).respond(request)

@@ -40,11 +40,7 @@ class PortsFollower:
             table.apply(change)
             self._offer(table.state(change.version), report)
 
-        # Managers with an older version send the whole state instead of changes.
-        return {
-            "ingress_change": receive_change,
-            "ingress": lambda state: self._offer(decode(IngressState, state), report),
-        }
+        return {"ingress_change": receive_change}
 
     def set_node_state(self, is_drained: bool, is_lossy: bool) -> None:
         if (is_drained, is_lossy) != (self._is_drained, self._is_lossy) and self._newest is not None:

@@ -226,7 +226,7 @@ class Kernel:
     def connect_dns(self, networks: Networks) -> dict[str, str]:
         """Send the DNS queries in `networks` to the relay. The result maps network ids to errors.
 
-        Change nothing while the relay's link is missing. A relay of version 0.2.0 has no link and needs no rules.
+        Change nothing while the relay's link is missing.
         """
         indexes = link_indexes()
         self._dns_link = indexes.get(DNS_LINK)

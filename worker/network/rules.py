@@ -132,8 +132,6 @@ _RULES = {
         "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept",
         *_both("iifname . $ip daddr @virtual_ips$n meta l4proto tcp reject with tcp reset"),
         *_both("iifname . $ip daddr @virtual_ips$n reject"),
-        # Only a relay of version 0.2.0 gets DNS queries through this chain (see dns/rules.py).
-        f"{QUERY} iifname . ip daddr @own_addresses4 accept",
         "iifname @internal drop",
         *_both("$ip saddr @closed$n drop"),
         *_both("iifname . $ip daddr @own_addresses$n accept"),

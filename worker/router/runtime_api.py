@@ -8,7 +8,7 @@ from worker.router.layout import Layout, Server
 HAND_OVER = ("experimental-mode on", "set var proc.replaced bool(1)")
 """Makes an old worker pass the further requests of its open connections to the current worker."""
 MAX_COMMAND = 15_000
-"""A command with its payload must fit into HAProxy's buffer, which has 16 kB in the workers of earlier versions."""
+"""A command with its payload must fit into HAProxy's buffer. An adopted worker may have the default, 16 kB."""
 _MIN_REMOVED_SERVERS = 200
 
 

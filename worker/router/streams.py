@@ -17,7 +17,6 @@ from worker.router.layout import task_of
 YOUNG = 10.0
 """The seconds after its request in which an event stream is not ended."""
 _WEBSOCKET = 1
-"""The workers of earlier versions give this mark to event streams too."""
 _EVENTS = 2
 _IDS = 2**32
 # Browsers reconnect only after a GET. Events in response to a POST are a long response, such as a chatbot's text.

@@ -12,7 +12,7 @@ from core.codec import decode
 from core.logs import logger
 from core.model import LogBlock, LogOptions
 from core.model.logs import in_batches, matching, sort_keys
-from core.transport.log_messages import line_messages, write_block
+from core.transport.log_messages import write_block
 from proto import dispatcher_pb2 as pb
 from worker.executor import Controller
 from worker.link import Dispatcher
@@ -72,7 +72,6 @@ class _Subscription:
         self._session_id = session_id
         self._subscription_id = message.id
         self._options = decode(LogOptions, message.options)
-        self._sends_blocks = message.accepts_blocks
         self._find = find
         self._queue: asyncio.Queue[pb.PublishLogsRequest | None] = asyncio.Queue(QUEUE_MESSAGES)
         """Contains messages with lines or errors, and one None for each reader that has ended."""
@@ -152,10 +151,7 @@ class _Subscription:
 
     def _request_with(self, lines: LogBlock) -> pb.PublishLogsRequest:
         request = self._request()
-        if self._sends_blocks:
-            write_block(lines, request.block)
-        else:
-            request.lines.extend(line_messages(lines))
+        write_block(lines, request.block)
         return request
 
 

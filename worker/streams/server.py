@@ -7,7 +7,7 @@ from typing import Any
 
 import grpc
 
-from core.errors import FailedPrecondition, Internal, PyswarmError, Unavailable
+from core.errors import Internal, InvalidArgument, PyswarmError, Unavailable
 from core.logs import logger
 from core.transport.streams import Stream
 from proto.streams_pb2 import StreamFrame, StreamInvitation, StreamRequest, StreamTicket
@@ -77,7 +77,7 @@ class StreamServer:
         with suppress(Unavailable):  # the connection is lost
             try:
                 if kind is None:
-                    raise FailedPrecondition("the version of pyswarm on the node does not have this feature: update it")
+                    raise InvalidArgument("malformed StreamRequest: it has no kind")
                 await self._kinds[kind](getattr(request, kind), stream)
                 await stream.end()
             except PyswarmError as error:

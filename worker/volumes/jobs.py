@@ -88,8 +88,6 @@ class Jobs:
     async def _run(self, job: VolumeJob) -> None:
         run = self._runs[job.id]
         try:
-            if job.kind not in self._table:
-                raise VolumeError("this node's version of pyswarm cannot do this; upgrade the node")
             result = await self._table[job.kind](job, lambda status: self._progress(run, status))
         except VolumeError as error:
             log.warning("a job on a volume failed", volume=job.name, job=job.id, error=str(error))

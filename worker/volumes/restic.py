@@ -127,7 +127,7 @@ class Repository:
         if release:
             tags.append(f"--tag={output.RELEASE_TAG}{release}")
         if is_manual:
-            tags.append(f"--tag={output.MANUAL_TAG}")  # last, because earlier versions read the first tag
+            tags.append(f"--tag={output.MANUAL_TAG}")
         arguments = ("backup", "--cleanup-cache", f"--time={moment}", *tags, *more, "--", folder.name)
         run = _Run(arguments, folder.parent, on_progress)
         await self._run("the backup has failed", run, codes=(0, _INCOMPLETE))

@@ -7,7 +7,7 @@ from operator import gt
 
 from core.model import LogBlock, LogOptions, Task
 from core.model.logs import LogSource, sort_keys
-from core.transport.log_messages import read_block, read_lines
+from core.transport.log_messages import read_block
 from proto import dispatcher_pb2 as pb
 
 
@@ -58,7 +58,7 @@ class NodePart:
 
     def read(self, request: pb.PublishLogsRequest) -> LogBlock:
         """Return the new lines of requested tasks. Raises InvalidArgument if the request is malformed."""
-        block = read_lines(request.lines) if request.lines else read_block(request.block)
+        block = read_block(request.block)
         block = block.where(list(map(gt, block.timestamps, block.for_sources(self._unwanted_until))))
         sort_keys(block, self._newest)  # only to update the times
         return replace(block, sources=block.for_sources(self._with_known_ids))

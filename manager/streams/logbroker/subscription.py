@@ -228,7 +228,7 @@ class Subscription:
         part.over = False
         part.was_asked = True
         part.deadline = self._now() + self._timeouts.response
-        message = pb.LogSubscription(id=self.id, task_ids=task_ids, options=encode(options), accepts_blocks=True)
+        message = pb.LogSubscription(id=self.id, task_ids=task_ids, options=encode(options))
         session.subscribe(message)
 
     def _is_complete(self) -> bool:

@@ -8,7 +8,6 @@ from typing import Any
 from core.codec import decode, dump, load, parse
 from core.model import StoreObject, Task, TaskSpec
 from manager.state.store import Event, EventKind, Kind
-from manager.state.store.older_texts import with_codes
 from proto import model_pb2 as pb
 from proto.store_pb2 import HistoryChanges
 
@@ -70,9 +69,9 @@ def unpack(block: Block, kind: Kind) -> list[Kept]:
     objects: list[Any] = [None]
     for item in message.objects:
         if kind is Task:
-            objects.append(with_codes(decode(Task, parse(pb.Task, item.data), spec=specs[item.spec - 1])))
+            objects.append(decode(Task, parse(pb.Task, item.data), spec=specs[item.spec - 1]))
         else:
-            objects.append(with_codes(load(kind, item.data)))
+            objects.append(load(kind, item.data))
     changes = []
     for row in message.rows:
         event = Event(EventKind(row.action), objects[row.object], objects[row.old])

@@ -5,11 +5,9 @@ from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from itertools import islice
 
 from core.errors import InvalidArgument, Unavailable
-from core.levels import LEVEL_0_6
 from core.model import Service, Task
 from manager.rules.sidecars import is_sidecar
 from manager.state.store import Commit, Kind, Store
-from manager.state.store.level import level_of
 from manager.streams.watch.history import Changes, History
 from manager.streams.watch.selector import Selector
 
@@ -85,9 +83,8 @@ class Watches:
             self._waiting.discard(changed)
 
     def frozen_history(self) -> Iterator[bytes]:
-        """Return the records for a snapshot. Managers of earlier versions would refuse them."""
-        is_saved = self._is_small_cluster() and self._store.cluster is not None and level_of(self._store) >= LEVEL_0_6
-        return self._history.freeze() if is_saved else iter(())
+        """Return the records for a snapshot. A large cluster has none."""
+        return self._history.freeze() if self._is_small_cluster() else iter(())
 
     def _is_small_cluster(self) -> bool:
         return sum(self._store.size()) <= _SMALL_CLUSTER

@@ -1,14 +1,12 @@
-"""A port with a host address answers on this address only, also while a node runs version 0.2.0."""
+"""A port with a host address answers on this address only."""
 
 import sys
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from pyswarm.tools.dev import Host
 from tests.support.lab.cluster import LONG_HEARTBEAT, SERVE, Cluster, accepts, fetch, new_hosts
-from tests.support.servers.versions import PROJECT, RELEASE_0_2, unpack
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
@@ -16,10 +14,9 @@ SOCKET = "unix:///run/pyswarm/pyswarm.sock"
 
 
 @pytest.fixture
-def mixed(tmp_path: Path) -> Iterator[Cluster]:
+def cluster() -> Iterator[Cluster]:
     with new_hosts(managers=1, workers=1) as hosts:
-        hosts.start_daemons("m1")
-        hosts.start_daemon_from(unpack(RELEASE_0_2, tmp_path), "w1")
+        hosts.start_daemons("m1", "w1")
         hosts.form(*LONG_HEARTBEAT)
         yield hosts
 
@@ -38,33 +35,29 @@ def answers_locally(host: Host, port: int) -> bool:
     return host.run(sys.executable, "-c", f"{script}; c.getresponse()", check=False).returncode == 0
 
 
-def test_port_answers_only_on_its_host_address(mixed: Cluster) -> None:
-    m1, w1 = mixed.host("m1"), mixed.host("w1")
-    deploy(mixed, db="'8080:80'")
-    mixed.answers(w1, 8080, 1)
+def test_port_answers_only_on_its_host_address(cluster: Cluster) -> None:
+    m1, w1 = cluster.host("m1"), cluster.host("w1")
+    deploy(cluster, db="'8080:80'")
+    cluster.answers(w1, 8080, 1)
 
     floating = f"{w1.address.rpartition('.')[0]}.200"
     in_host_mode = "{host_ip: 127.0.0.1, published: 8081, target: 80, mode: host}"
-    deploy(mixed, db="'127.0.0.1:8080:80'", web=f"'{floating}:8080:80'", agent=in_host_mode)
-    wait_for("the old node closes the port", lambda: not accepts(w1.address, 8080))
+    deploy(cluster, db="'127.0.0.1:8080:80'", web=f"'{floating}:8080:80'", agent=in_host_mode)
+    wait_for("w1 closes the port", lambda: not accepts(w1.address, 8080))
     for port in (8080, 8081):
         wait_for(f"{port} answers on m1", lambda port=port: answers_locally(m1, port))
         assert not accepts(m1.address, port)
-    mixed.wait_running("s_agent", 1)
-    assert "127.0.0.1:8081->80/tcp" in mixed.pyswarm("m1", "service", "ps", "s_agent")
-    advice = "port 127.0.0.1:8080/tcp cannot be served by this node's version of pyswarm: update pyswarm on w1"
-    wait_for("the advice", lambda: advice in mixed.pyswarm("m1", "service", "explain", "s_db", check=False))
+    cluster.wait_running("s_agent", 1)
+    assert "127.0.0.1:8081->80/tcp" in cluster.pyswarm("m1", "service", "ps", "s_agent")
 
-    mixed.stop_daemon("w1")
-    mixed.start_daemon_from(PROJECT, "w1")
-    wait_for("the updated node serves the port", lambda: answers_locally(w1, 8080))
+    wait_for("w1 serves the port", lambda: answers_locally(w1, 8080))
     w1.run("ip", "address", "add", f"{floating}/24", "dev", "eth0")
     web = wait_for("the floating address answers", lambda: fetch(floating, 8080))
-    assert mixed.running("s_web")[0]["Status"]["ContainerStatus"]["ContainerID"].startswith(web.strip())
+    assert cluster.running("s_web")[0]["Status"]["ContainerStatus"]["ContainerID"].startswith(web.strip())
 
-    (before,) = mixed.running("s_db")
+    (before,) = cluster.running("s_db")
     m1.run("docker", "-H", SOCKET, "service", "update", "--detach", "--force", "s_db")
-    wait_for("a new task runs", lambda: [task for task in mixed.running("s_db") if task["ID"] != before["ID"]])
+    wait_for("a new task runs", lambda: [task for task in cluster.running("s_db") if task["ID"] != before["ID"]])
     wait_for("the new task answers", lambda: answers_locally(w1, 8080))
     assert not accepts(m1.address, 8080)
     assert not accepts(w1.address, 8080)

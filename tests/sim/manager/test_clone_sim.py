@@ -38,7 +38,7 @@ class Machine:
 
 
 class World:
-    """A node whose task runs on the machine `original`. An empty id stands for version 0.4.0."""
+    """A node whose task runs on the machine `original`. An empty id stands for unknown hardware."""
 
     def __init__(self, seed: int, machine_id: str) -> None:
         self.random = Random(seed)

@@ -1,6 +1,6 @@
 """The order of the messages in sessions between the real dispatcher and real agents.
 
-Nodes of every released version rely on it: a task must arrive after the networks, volumes and images that it needs.
+A task must arrive after the networks, volumes and images that it needs.
 """
 
 import asyncio

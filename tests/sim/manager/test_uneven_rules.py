@@ -7,8 +7,8 @@ import pytest
 
 from core.model import ClusterTime
 from core.settings.retention import Retention
-from identity import root
 from identity.credentials import Credentials
+from manager.ca import signing
 from manager.rules import nodes
 from manager.server.timekeeping import Timekeeper
 from manager.state.store import store
@@ -16,6 +16,7 @@ from manager.transactions import services
 from manager.workloads import cron_runs
 from tests.support.cluster_sim.mixed.specs import DAY, MINUTE
 from tests.support.cluster_sim.mixed.uneven import faults, networks, run
+from tests.support.data.certificates import issue_with_start_date
 from worker.network.peers import link
 from worker.network.peers.tracker import Peers
 from worker.volumes.rules import CopyClocks
@@ -43,7 +44,7 @@ def refused_nodes_lose_their_tasks(patch: Patch) -> None:
 
 
 def certificates_from_the_future_stay(patch: Patch) -> None:
-    patch.setattr(root, "asks_for_no_start_date", lambda csr: False)
+    patch.setattr(signing, "issue", issue_with_start_date)
     patch.setattr(Credentials, "is_valid_at", lambda self, now: now < self.expires_at)
 
 

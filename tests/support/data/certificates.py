@@ -7,11 +7,9 @@ from dataclasses import dataclass
 from importlib import import_module
 from pkgutil import iter_modules
 from typing import Any
+from unittest.mock import patch
 
 import grpc
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.serialization import Encoding
 from google.protobuf import descriptor_pool
 from google.protobuf.descriptor import MethodDescriptor
 
@@ -23,19 +21,20 @@ from core.transport.rpc import error_of
 from identity.access import AccessInterceptor
 from identity.channels import SERVER_OPTIONS
 from identity.credentials import Credentials
-from identity.keys import key_pem, new_key, new_key_and_csr
+from identity.keys import new_key_and_csr
 from identity.model import NodeIdentity
-from identity.root import create_root, issue
+from identity.root import BACKDATE, create_root, issue
 
 HOUR = 3600 * SECOND
 DAY = 24 * HOUR
 
 
-def key_and_csr_of_0_6() -> tuple[bytes, bytes]:
-    """Return a key and a request like those of nodes before 0.7.0. Their certificates have a start date."""
-    key = new_key()
-    request = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([])).sign(key, hashes.SHA256())
-    return key_pem(key), request.public_bytes(Encoding.PEM)
+def issue_with_start_date(
+    root: bytes, root_key: bytes, csr: bytes, identity: NodeIdentity, now: int, lifetime: int
+) -> bytes:
+    """Return a certificate with a start date, like those that nodes have stored before version 0.7.0."""
+    with patch("identity.root._NO_START", now - BACKDATE):
+        return issue(root, root_key, csr, identity, now, lifetime)
 
 
 class Issuer:
@@ -56,9 +55,10 @@ class Issuer:
         lifetime: int = DAY,
         with_start_date: bool = False,
     ) -> Credentials:
-        key, csr = key_and_csr_of_0_6() if with_start_date else new_key_and_csr()
+        key, csr = new_key_and_csr()
         identity = NodeIdentity(node_id or new_id(), role, cluster_id or self.cluster_id)
-        issued = issue(self.root, self.key, csr, identity, self.now if now is None else now, lifetime)
+        sign = issue_with_start_date if with_start_date else issue
+        issued = sign(self.root, self.key, csr, identity, self.now if now is None else now, lifetime)
         return Credentials(key, issued, self.root)
 
 

@@ -19,7 +19,7 @@ from identity.certificates import read_leaf
 from identity.keys import MAX_CSR_SIZE, new_key_and_csr, requested_key
 from identity.model import NodeIdentity
 from identity.root import EARLIEST_TIME, create_root, issue, issued_at
-from tests.support.data.certificates import DAY, HOUR, key_and_csr_of_0_6
+from tests.support.data.certificates import DAY
 
 NOW = 1_700_000_000 * SECOND
 IDENTITY = NodeIdentity("n" * 25, Role.WORKER, "c" * 25)
@@ -93,12 +93,19 @@ def test_CA_03_bad_requests_are_refused(request_pem: bytes, complaint: str) -> N
         issue(root, root_key, request_pem, IDENTITY, NOW, DAY)
 
 
-@pytest.mark.parametrize(("new_request", "start"), [(new_key_and_csr, 0), (key_and_csr_of_0_6, NOW - HOUR)])
-def test_CA_05_certificate_expires_as_requested_and_only_older_nodes_get_a_start_date(new_request, start: int) -> None:
+def test_CA_05_certificate_expires_as_requested_and_has_no_start_date() -> None:
     root, root_key = create_root(NOW)
-    certificate = issue(root, root_key, new_request()[1], IDENTITY, NOW, 90 * DAY)
+    certificate = issue(root, root_key, new_key_and_csr()[1], IDENTITY, NOW, 90 * DAY)
     leaf = read_leaf(certificate)
-    assert (leaf.not_before, issued_at(certificate), leaf.expires_at) == (start, NOW, NOW + 90 * DAY)
+    assert (leaf.not_before, issued_at(certificate), leaf.expires_at) == (0, NOW, NOW + 90 * DAY)
+
+
+def test_request_of_version_0_7_with_its_attribute_is_signed() -> None:
+    builder = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([]))
+    builder = builder.add_attribute(x509.oid.AttributeOID.UNSTRUCTURED_NAME, b"no start date")
+    request = builder.sign(ec.generate_private_key(ec.SECP256R1()), hashes.SHA256())
+    certificate = issue(*create_root(NOW), request.public_bytes(Encoding.PEM), IDENTITY, NOW, DAY)
+    assert read_leaf(certificate).not_before == 0
 
 
 def test_CA_05_no_certificate_outlives_its_root() -> None:

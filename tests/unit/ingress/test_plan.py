@@ -60,7 +60,7 @@ def test_relay_sends_a_proxy_header_to_routers_while_the_kernel_forwards_without
     routers = state(replace(OWN, proxy_port=81), replace(OTHER, proxy_port=81))
     found = plan(routers, "node1")
     assert ([route.port for route in found.listeners[TCP]], found.proxied) == ([81, 81], {TCP: 2})
-    assert set(found.exports) == {("task1", 80), ("task1", 81)}
+    assert set(found.exports) == {("task1", 81)}
     network = IngressNetwork("", "", {"task1": "10.255.0.1", "task2": "10.255.0.2"}, {"node1": "", "node2": ""})
     ages, first, second = {"task1": 9, "task2": 9}, ("10.255.0.1", 80), ("10.255.0.2", 80)
     assert targets(routers, network, ages, "node3") == {TCP: (first, second)}

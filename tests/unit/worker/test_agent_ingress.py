@@ -30,7 +30,7 @@ async def test_outdated_ingress_states_are_skipped(cluster, start_agent):
     start_agent(published_ports=ports)
     session = await open_session(cluster)
     for version in (1, 2, 3):
-        session.send(ingress=model_pb2.IngressState(version=version))
+        session.send(ingress_change=model_pb2.IngressChange(version=version))
         await asyncio.sleep(1)
     await session.until(lambda s: s.count("ingress_ack") == 2)
     assert ports.applied == [1, 3]
@@ -50,7 +50,7 @@ async def test_ingress_state_is_retried_until_it_is_applied_and_then_acknowledge
     ports = Failing()
     start_agent(published_ports=ports)
     session = await open_session(cluster)
-    session.send(ingress=model_pb2.IngressState(version=7))
+    session.send(ingress_change=model_pb2.IngressChange(version=7))
     await session.until(lambda s: s.count("ingress_ack"))
     assert ports.applied == [7, 7, 7]
 
@@ -59,11 +59,11 @@ async def test_ingress_acknowledgement_of_an_ended_session_is_dropped(cluster, s
     ports = SlowPorts()
     start_agent(published_ports=ports)
     first = await open_session(cluster)
-    first.send(ingress=model_pb2.IngressState(version=9))
+    first.send(ingress_change=model_pb2.IngressChange(version=9))
     await asyncio.sleep(1)
     first.fail(Unavailable("connection lost"))
     second = await open_session(cluster)
-    second.send(ingress=model_pb2.IngressState(version=4))
+    second.send(ingress_change=model_pb2.IngressChange(version=4))
     await second.until(lambda s: s.count("ingress_ack"))
     assert [m.ingress_ack.version for m in second.received if m.HasField("ingress_ack")] == [4]
     assert ports.applied == [9, 4]

@@ -15,13 +15,13 @@ from identity.certificates import read_leaf
 from identity.files import NodeKeys, save
 from identity.keys import new_key_and_csr
 from identity.model import PemBundle
-from identity.root import BACKDATE, ROOT_LIFETIME, issue
+from identity.root import BACKDATE, ROOT_LIFETIME
 from manager.control import Rotations
 from pyswarm.daemon.node import bootstrap
 from pyswarm.daemon.node_api import JoinRequest
 from raft import Locked
 from raft.storage.keys import load_keys
-from tests.support.data.certificates import DAY, key_and_csr_of_0_6
+from tests.support.data.certificates import DAY, issue_with_start_date
 from tests.support.fakes.clock import ManualClock
 from tests.support.saved_credentials import load_credentials
 from tests.support.servers.local_nodes import LocalNode, local_nodes
@@ -56,8 +56,9 @@ async def restart_with_certificates_of(signed_at: int, root: RootCA, *nodes: Loc
         await node.stop()
     for node in nodes:
         folder = node.folder / "certificates"
-        key, csr = key_and_csr_of_0_6()
-        certificate = issue(root.cert, root.key, csr, load_credentials(folder).identity, signed_at, 90 * DAY)
+        key, csr = new_key_and_csr()
+        identity = load_credentials(folder).identity
+        certificate = issue_with_start_date(root.cert, root.key, csr, identity, signed_at, 90 * DAY)
         save(folder, NodeKeys(PemBundle(key, certificate, root.cert)))
         node.start()
         await node.api.resume()

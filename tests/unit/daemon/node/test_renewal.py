@@ -32,7 +32,7 @@ from proto import ca_pb2 as pb
 from proto.ca_pb2_grpc import NodeCAServicer, add_NodeCAServicer_to_server
 from pyswarm.daemon.node import renewal
 from pyswarm.daemon.node.renewal import Renewer, Wanted, ask_managers, renewal_time
-from tests.support.data.certificates import DAY, HOUR, Issuer, key_and_csr_of_0_6
+from tests.support.data.certificates import DAY, HOUR, Issuer, issue_with_start_date
 from tests.support.fakes.clock import ManualClock
 from tests.support.saved_credentials import load_credentials
 from tests.support.waiting import eventually
@@ -215,8 +215,10 @@ async def test_certificate_is_kept_if_the_new_one_has_expired_already(env: Envir
 
 async def test_certificate_is_kept_if_an_older_leader_signs_one_that_is_not_valid_yet(env: Environment) -> None:
     old = env.credentials.bundle
-    key, csr = key_and_csr_of_0_6()
-    early = issue(env.issuer.root, env.issuer.key, csr, env.credentials.identity, env.clock.now() + 80 * DAY, DAY)
+    key, csr = new_key_and_csr()
+    early = issue_with_start_date(
+        env.issuer.root, env.issuer.key, csr, env.credentials.identity, env.clock.now() + 80 * DAY, DAY
+    )
 
     async def ask(_: bytes) -> pb.IssueCertificateResponse:
         return pb.IssueCertificateResponse(certificate=early, root=env.issuer.root)

@@ -5,7 +5,6 @@ from dataclasses import replace
 import pytest
 
 from core.clock import SECOND, SteadyClock
-from core.levels import LEVEL_0_6
 from manager.diagnosis.clocks import of_clocks
 from manager.dispatcher.clock_feed import ClockFeed
 from manager.dispatcher.nodes import update
@@ -113,12 +112,6 @@ def test_leader_whose_clock_differs_from_most_nodes_gets_one_finding(new_leader)
     step_clock(leader.cluster, 80 * 86400)
     (finding,) = leader.findings()
     assert "the leader's clock, which schedules follow, is about 80 days ahead of the clocks of 3 nodes" in finding
-
-
-def test_nothing_is_written_while_managers_of_an_earlier_version_take_part(new_leader):
-    leader = new_leader(0, 2400)
-    leader.cluster.write(lambda tx: tx.change(tx.cluster, level=LEVEL_0_6))
-    assert (leader.findings(), leader.writes) == ([], 0)
 
 
 def test_leader_ignores_times_from_other_leaders():

@@ -4,7 +4,6 @@ import pytest
 
 from core.clock import SECOND
 from core.errors import AlreadyExists, FailedPrecondition
-from core.levels import LEVEL_0_4
 from core.model import NodeDescription, NodeState, Role
 from identity.model import NodeIdentity
 from manager.diagnosis.nodes import of_nodes
@@ -86,7 +85,7 @@ async def test_same_machine_may_change_its_address_at_once(world):
 
 
 @pytest.mark.parametrize("is_closed", [False, True])
-async def test_earlier_version_continues_at_a_new_address_without_going_down(world, is_closed):
+async def test_node_without_a_machine_id_continues_at_a_new_address_without_going_down(world, is_closed):
     term, session = await world.register(FIRST._replace(id=""))
     if is_closed:
         term.session_ended(session)
@@ -143,10 +142,3 @@ async def test_clone_of_an_earlier_version_stays_out_and_is_reported_until_it_is
     assert world.findings()
     world.clock.advance(REPORTED_FOR)
     await eventually("the report ends", lambda: not world.findings())
-
-
-async def test_clone_is_refused_at_a_lower_feature_level_and_nothing_new_is_stored(world):
-    await world.leader.change(lambda tx: tx.change(tx.cluster, level=LEVEL_0_4))
-    await world.refuse(FIRST, SECOND_MACHINE)
-    await world.let_node_go_down()
-    assert (world.node.machine_id, world.node.clones) == ("", ())

@@ -2,15 +2,13 @@
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from dataclasses import replace
 
 import pytest
 
 from core.codec import decode, encode
 from core.docker.images import engine_name, reference_of, ticket_for
-from core.model import ContainerSpec, Image, ImageOrders, ImageStatus, NodeDescription, NodeImages, TaskSpec, TaskState
-from proto import dispatcher_pb2 as pb
+from core.model import ContainerSpec, Image, ImageOrders, ImageStatus, NodeImages, TaskSpec, TaskState
 from tests.support.memory.leading import FakeAgent, Leader, leading, make_service, make_task
 from tests.support.memory.stored_images import image_spec, push_to
 from tests.support.waiting import eventually
@@ -24,13 +22,6 @@ async def leader() -> AsyncIterator[Leader]:
         yield found
 
 
-@asynccontextmanager
-async def image_agent(leader: Leader, node_id: str) -> AsyncIterator[FakeAgent]:
-    async with leader.silent_agent(node_id) as agent:
-        await agent.send(register=pb.Register(description=encode(NodeDescription(node_id)), accepts_images=True))
-        yield agent
-
-
 async def orders(agent: FakeAgent) -> ImageOrders:
     return decode(ImageOrders, await agent.next("images"))
 
@@ -41,7 +32,7 @@ def push(leader: Leader, node_id: str) -> Image:
 
 
 async def test_only_the_holder_gets_an_order_and_its_report_is_stored(leader):
-    async with image_agent(leader, "n1") as one, image_agent(leader, "n2") as two:
+    async with leader.agent("n1") as one, leader.agent("n2") as two:
         assert await orders(one) == await orders(two) == ImageOrders(complete=True)
         image = push(leader, "n1")
         (order,) = (await orders(one)).orders
@@ -58,7 +49,7 @@ async def test_only_the_holder_gets_an_order_and_its_report_is_stored(leader):
 
 
 async def test_node_gets_a_ticket_without_the_key_while_its_task_is_unfinished(leader):
-    async with image_agent(leader, "n1"), image_agent(leader, "n2") as two:
+    async with leader.agent("n1"), leader.agent("n2") as two:
         await orders(two)
         image = push(leader, "n1")
         spec = TaskSpec(container=ContainerSpec(image=reference_of(SPEC).replace("@", ":1@")))
@@ -77,7 +68,7 @@ async def test_node_gets_a_ticket_without_the_key_while_its_task_is_unfinished(l
 
 async def test_node_learns_which_images_of_its_engine_are_deleted(leader):
     image, name, gone = push(leader, "n1"), engine_name(reference_of(SPEC)), "pyswarm.invalid/web:000000000000"
-    async with image_agent(leader, "n2") as two:
+    async with leader.agent("n2") as two:
         await orders(two)
         await two.send(images=encode(NodeImages(in_engine=(name, gone))))
         assert (await orders(two)).deleted == (gone,)

@@ -9,11 +9,8 @@ from core.clock import SECOND
 from core.codec import decode, encode
 from core.model import (
     IngressAck,
-    IngressState,
-    NodeDescription,
-    PortConfig,
+    IngressChange,
     PortError,
-    Protocol,
     TaskState,
 )
 from manager.networks import acks
@@ -28,16 +25,16 @@ async def test_backend_is_released_after_all_nodes_acknowledge_the_new_routes() 
         await leader.put(make_service(ports=WEB), make_task("a", "n1", TaskState.RUNNING, ports=WEB))
         async with leader.agent("n1") as one, leader.agent("n2") as two:
             for agent in (one, two):
-                state = decode(IngressState, await agent.next("ingress"))
-                assert [backend.task_id for backend in state.ports[0].backends] == ["a"]
-                assert state.nodes == ("n1", "n2")
+                change = decode(IngressChange, await agent.next("ingress_change"))
+                assert [backend.task_id for port in change.ports for backend in port.backends] == ["a"]
+                assert sorted(change.nodes) == (["n1", "n2"] if agent is one else [])
             await one.until_assigned()
             await leader.put(make_task("a", "n1", TaskState.RUNNING, TaskState.SHUTDOWN, ports=WEB))
             stop = await one.next("assignments")
             while not stop.tasks.tasks or stop.kind == pb.Assignments.COMPLETE:
                 stop = await one.next("assignments")
             assert not stop.released
-            version = (await two.next("ingress")).version  # `one` may have skipped this message
+            version = (await two.next("ingress_change")).version  # `one` may have skipped this message
             await one.send(ingress_ack=encode(IngressAck(version)))
             await two.send(ingress_ack=encode(IngressAck(version)))
             assert list((await one.next("assignments")).released) == ["a"]
@@ -48,7 +45,7 @@ async def test_backend_is_released_after_the_time_limit_if_a_node_does_not_ackno
     async with leading() as leader:
         await leader.put(make_service(ports=WEB), make_task("a", "n1", TaskState.RUNNING, ports=WEB))
         async with leader.agent("n1") as one:
-            await one.next("ingress")
+            await one.next("ingress_change")
             await leader.put(make_task("a", "n1", TaskState.RUNNING, TaskState.SHUTDOWN, ports=WEB))
             released = await one.next("assignments")
             while not released.released:
@@ -81,24 +78,9 @@ async def test_port_error_is_stored_in_the_node_object() -> None:
     async with leading() as leader:
         await leader.put(make_service(ports=WEB))
         async with leader.agent("n1") as agent:
-            version = (await agent.next("ingress")).version
+            version = (await agent.next("ingress_change")).version
             errors = (PortError(8080, "address already in use"), PortError(9999, "is not published"))
             await agent.send(ingress_ack=encode(IngressAck(version, errors)))
             await eventually("the error is stored", lambda: leader.node("n1").port_errors == errors[:1])
             await agent.send(ingress_ack=encode(IngressAck(version)))
             await eventually("the error is removed", lambda: not leader.node("n1").port_errors)
-
-
-async def test_node_with_an_old_version_has_an_error_for_each_udp_port() -> None:
-    ports = (*WEB, PortConfig(protocol=Protocol.UDP, target_port=53, published_port=8080))
-    async with leading() as leader:
-        await leader.put(make_service(ports=ports))
-        for level, errors in ((0, [(Protocol.UDP, 8080)]), (2, [])):  # pyswarm's first version sends no level
-            async with leader.agent("n1", description=NodeDescription(hostname="host", level=level)) as agent:
-                await agent.send(ingress_ack=encode(IngressAck((await agent.next("ingress")).version)))
-                await eventually(
-                    f"the node of level {level} has the errors {errors}",
-                    lambda errors=errors: (
-                        [(error.protocol, error.published_port) for error in leader.node("n1").port_errors] == errors
-                    ),
-                )

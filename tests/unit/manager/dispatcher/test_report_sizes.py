@@ -58,7 +58,7 @@ async def test_only_the_last_error_of_a_port_is_stored() -> None:
     async with leading() as leader:
         await leader.put(make_service(ports=WEB))
         async with leader.agent("n1") as agent:
-            version = (await agent.next("ingress")).version
+            version = (await agent.next("ingress_change")).version
             errors = tuple(PortError(8080, f"{number}: {'x' * 300}") for number in range(3_600))
             await agent.send(ingress_ack=encode(IngressAck(version, errors)))
             await eventually("the error is stored", lambda: leader.node("n1").port_errors)

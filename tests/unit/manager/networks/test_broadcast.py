@@ -4,7 +4,6 @@ from collections.abc import Callable
 
 from core.model import Node
 from manager.dispatcher.feed import Feed
-from manager.networks.ingress_state import IngressTable, NodePorts
 from manager.networks.port_feed import PortFeed
 from manager.state.store import Store, encode_entry
 from proto.dispatcher_pb2 import Register
@@ -63,16 +62,3 @@ def test_changes_wait_during_the_pause_after_a_broadcast() -> None:
     assert world.received() == {1}
     assert world.fire() > 0
     assert world.received() == {2}
-
-
-def test_node_with_an_older_version_of_pyswarm_receives_each_whole_state_once() -> None:
-    world, ports = World(), NodePorts()
-    table = IngressTable(world.store, 0)
-    world.store.watch(lambda commit: table.observe(world.store, commit.events, commit.index))
-    sent = []
-    for changes in (1, 0, 2, 0):
-        for _ in range(changes):
-            world.change()
-        message = ports.next(table, ())
-        sent.append(message and message.ingress.version)
-    assert sent == [1, None, 3, None]

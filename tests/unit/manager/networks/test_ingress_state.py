@@ -10,7 +10,6 @@ from core.codec import decode
 from core.model import (
     Binding,
     IngressChange,
-    IngressState,
     MainTask,
     Node,
     NodeState,
@@ -225,7 +224,6 @@ class Agent:
         self._world = world
         self._node_id = node_id
         self._sent = NodePorts()
-        self._sent.accepts_changes = True
         self.table = PortTable()
         self.received: list[IngressChange] = []
 
@@ -250,21 +248,6 @@ def test_old_task_serves_a_new_host_address_only_if_it_gets_no_new_clients(
     world.put(make_service(ports=after))
     assert [port.binding for port in world.table.state().ports] == [after[0].binding]
     assert bool(world.backends()) == serves
-
-
-@pytest.mark.parametrize("others", [(), (PortConfig(target_port=81, published_port=8081),)])
-def test_node_with_an_old_version_closes_a_port_that_gets_a_host_address(others: tuple[PortConfig, ...]) -> None:
-    world = web()
-    world.put(running())
-    agent = Agent(world, "n2")
-    agent.follow()
-    world.put(make_service(ports=LOCAL + others), running("b", ports=LOCAL + others))
-    agent.follow()
-    late = Agent(world, "n2")
-    late.follow()
-    first_version = decode(IngressState, NodePorts().next(world.table, ()).ingress)
-    for state in (agent.table.state(0), late.table.state(0), first_version):
-        assert [port.binding for port in state.ports] == [port.binding for port in others]
 
 
 def test_nodes_receive_only_the_changes() -> None:

@@ -19,10 +19,6 @@ def line(number, stderr=False, task_id="a"):
     return LogLine("service-1", "node-1", task_id, number, stderr, f"line {number}\n".encode())
 
 
-def subscription(**fields):
-    return pb.LogSubscription(accepts_blocks=True, **fields)
-
-
 async def subscribe(cluster, start_agent, executor, *task_ids, options=ALL):
     """Start a node with the tasks a and b, and subscribe to the logs of `task_ids`."""
     start_agent()
@@ -33,7 +29,7 @@ async def subscribe(cluster, start_agent, executor, *task_ids, options=ALL):
     await session.until(lambda s: len(executor.containers) == 2)
     executor.containers["a"].lines[:] = [line(1), line(2, stderr=True), line(3)]
     executor.containers["b"].lines[:] = [line(4, task_id="b")]
-    session.send(logs=subscription(id="sub", task_ids=task_ids, options=options))
+    session.send(logs=pb.LogSubscription(id="sub", task_ids=task_ids, options=options))
     await asyncio.sleep(5)
     return manager, session
 
@@ -75,14 +71,14 @@ async def test_followed_log_continues_until_the_subscription_is_closed(cluster, 
     manager, session = await subscribe(cluster, start_agent, executor, "a", options=options)
     assert len(lines(manager)) == 3
     executor.exit("a", 0)
-    session.send(logs=subscription(id="sub", task_ids=["a", "b"]))
+    session.send(logs=pb.LogSubscription(id="sub", task_ids=["a", "b"]))
     await asyncio.sleep(1)
     assert len(lines(manager)) == 4
     assert not any(request.done for request in manager.published)
-    session.send(logs=subscription(id="sub", close=True))
-    session.send(logs=subscription(id="unknown", close=True))
+    session.send(logs=pb.LogSubscription(id="sub", close=True))
+    session.send(logs=pb.LogSubscription(id="unknown", close=True))
     await asyncio.sleep(1)
-    session.send(logs=subscription(id="sub", task_ids=["b"], options=ALL))
+    session.send(logs=pb.LogSubscription(id="sub", task_ids=["b"], options=ALL))
     await asyncio.sleep(1)
     assert lines(manager)[4:] == [("b", 4)]
     assert manager.published[-1].done
@@ -92,7 +88,7 @@ async def test_many_lines_are_sent_in_batches(cluster, executor, start_agent):
     manager, session = await subscribe(cluster, start_agent, executor, "b")
     manager.published.clear()
     executor.containers["a"].lines[:] = [line(number) for number in range(10_000)]
-    session.send(logs=subscription(id="more", task_ids=["a"], options=ALL))
+    session.send(logs=pb.LogSubscription(id="more", task_ids=["a"], options=ALL))
     await asyncio.sleep(1)
     assert len(lines(manager)) == 10_000
     assert len(manager.published) < 100
@@ -103,7 +99,7 @@ async def test_size_of_a_batch_is_limited(cluster, executor, start_agent):
     count = len(manager.published)
     text = b"x" * (BATCH_SIZE // 2)
     executor.containers["a"].lines[:] = [LogLine("service-1", "node-1", "a", at, False, text) for at in range(6)]
-    session.send(logs=subscription(id="long", task_ids=["a"], options=ALL))
+    session.send(logs=pb.LogSubscription(id="long", task_ids=["a"], options=ALL))
     await asyncio.sleep(1)
     sent = [len(request.block.texts) for request in manager.published[count:] if request.block.texts]
     assert sent == [2, 2, 2]
@@ -125,7 +121,7 @@ async def test_error_while_reading_a_log_is_sent(cluster, executor, start_agent)
 
     manager, session = await subscribe(cluster, start_agent, executor, "b")
     executor.containers["a"].lines = Broken()
-    session.send(logs=subscription(id="more", task_ids=["a"], options=ALL))
+    session.send(logs=pb.LogSubscription(id="more", task_ids=["a"], options=ALL))
     await asyncio.sleep(1)
     assert manager.published[-2].error == "the log of task a cannot be read: the log driver cannot read"
 
@@ -133,7 +129,7 @@ async def test_error_while_reading_a_log_is_sent(cluster, executor, start_agent)
 async def test_subscription_may_arrive_before_its_task(cluster, executor, start_agent):
     options = pb.LogOptions(stdout=True, stderr=True, follow=True, tail=-1)
     manager, session = await subscribe(cluster, start_agent, executor, options=options)
-    session.send(logs=subscription(id="sub", task_ids=["c"]))
+    session.send(logs=pb.LogSubscription(id="sub", task_ids=["c"]))
     await asyncio.sleep(0.1)
     session.incremental(make_task("c"))
     await asyncio.sleep(5)
@@ -144,7 +140,7 @@ async def test_logs_that_are_not_followed_are_merged_by_time(cluster, executor, 
     manager, session = await subscribe(cluster, start_agent, executor)
     executor.containers["a"].lines[:] = [line(number) for number in range(0, 20_000, 2)]
     executor.containers["b"].lines[:] = [line(number, task_id="b") for number in range(1, 20_000, 2)]
-    session.send(logs=subscription(id="both", task_ids=["a", "b"], options=ALL))
+    session.send(logs=pb.LogSubscription(id="both", task_ids=["a", "b"], options=ALL))
     await asyncio.sleep(5)
     assert [time for _, time in lines(manager)] == list(range(20_000))
 
@@ -152,17 +148,7 @@ async def test_logs_that_are_not_followed_are_merged_by_time(cluster, executor, 
 async def test_merged_log_keeps_the_order_of_a_task_whose_clock_was_set_back(cluster, executor, start_agent):
     manager, session = await subscribe(cluster, start_agent, executor)
     executor.containers["a"].lines[:] = [line(number) for number in (7, 9, 1, 8, 2)]
-    session.send(logs=subscription(id="both", task_ids=["a", "b"], options=ALL))
+    session.send(logs=pb.LogSubscription(id="both", task_ids=["a", "b"], options=ALL))
     await asyncio.sleep(5)
     assert [time for task_id, time in lines(manager) if task_id == "a"] == [7, 9, 1, 8, 2]
     assert ("b", 4) in lines(manager)
-
-
-async def test_older_leader_gets_a_message_for_each_line(cluster, executor, start_agent):
-    manager, session = await subscribe(cluster, start_agent, executor)
-    manager.published.clear()
-    session.send(logs=pb.LogSubscription(id="older", task_ids=["a"], options=ALL))
-    await asyncio.sleep(1)
-    sent = [(item.task_id, item.timestamp, item.stderr, item.data) for item in manager.published[0].lines]
-    assert sent == [("a", 1, False, b"line 1\n"), ("a", 2, True, b"line 2\n"), ("a", 3, False, b"line 3\n")]
-    assert lines(manager) == []

@@ -20,7 +20,7 @@ def started(run):
     def report():
         reported.extend(jobs.statuses(jobs.ended()))
 
-    jobs = Jobs({JOB.kind: run} if run else {}, ManualClock(), report, report)
+    jobs = Jobs({JOB.kind: run}, ManualClock(), report, report)
     jobs.start(JOB)
     return jobs, reported
 
@@ -62,12 +62,11 @@ async def test_errors_end_a_job_and_unexpected_ones_hide_their_text():
     async def crash(job, report):
         raise KeyError("password")
 
-    results = [started(run)[1] for run in (refuse, crash, None)]
+    results = [started(run)[1] for run in (refuse, crash)]
     await asyncio.sleep(1)
     assert [status.error for (status,) in results if status.is_done] == [
         "no space",
         "internal error (KeyError); see the node's log",
-        "this node's version of pyswarm cannot do this; upgrade the node",
     ]
 
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from core.errors import Unavailable
 from core.model import LogBlock, LogLine, LogOptions
-from core.transport.log_messages import read_lines, write_block
+from core.transport.log_messages import write_block
 from proto import dispatcher_pb2 as pb
 from tests.support.memory.leading import FakeAgent, Leader
 
@@ -52,11 +52,11 @@ async def reading(leader: Leader, options: LogOptions | None = None, *tasks: str
         await asyncio.wait([reader.job])
 
 
-def line(task_id: str, text: str, timestamp: int = 1) -> pb.LogLine:
-    return pb.LogLine(task_id=task_id, timestamp=timestamp, data=f"{text}\n".encode(), service_id="x", node_id="x")
+def line(task_id: str, text: str, timestamp: int = 1) -> LogLine:
+    return LogLine("x", "x", task_id, timestamp, False, f"{text}\n".encode())
 
 
-def respond(agent: FakeAgent, request: pb.LogSubscription, *lines: pb.LogLine, **more: object) -> pb.PublishLogsRequest:
+def respond(agent: FakeAgent, request: pb.LogSubscription, *lines: LogLine, **more: object) -> pb.PublishLogsRequest:
     response = pb.PublishLogsRequest(session_id=agent.session_id, subscription_id=request.id, **more)  # type: ignore[arg-type]
-    write_block(read_lines(lines), response.block)
+    write_block(LogBlock.of(lines), response.block)
     return response

@@ -12,6 +12,7 @@ import pytest
 from core.clock import SECOND
 from core.errors import InvalidArgument
 from core.model import LogBlock, LogLine, LogOptions, Node, NodeDescription, Service, Task, TaskState
+from core.transport.log_messages import write_block
 from manager.streams.logbroker.order import MAX_BYTES
 from manager.streams.logbroker.part import NodePart
 from manager.streams.logbroker.subscription import LineBuffer, Timeouts
@@ -237,16 +238,21 @@ async def test_followed_log_continues_at_its_last_line_when_a_node_reconnects() 
 
 
 def test_task_without_lines_continues_where_a_log_with_a_tail_has_begun() -> None:
+    def published(lines: list[LogLine]) -> pb.PublishLogsRequest:
+        request = pb.PublishLogsRequest()
+        write_block(LogBlock.of(lines), request.block)
+        return request
+
     part = NodePart("n1", created_at=100)
     part.add([make_task("a", "n1", TaskState.RUNNING), make_task("b", "n1", TaskState.RUNNING)])
     part.was_asked = True
     options = replace(FOLLOW, tail=0)
     assert part.resume(options) == replace(FOLLOW, since=100, tail=-1)
 
-    part.read(pb.PublishLogsRequest(lines=[line("a", "shown", 120)]))
+    part.read(published([line("a", "shown", 120)]))
     assert part.resume(options) == replace(FOLLOW, since=100, tail=-1)
     again = [line("b", "old", 99), line("b", "missed", 110), line("a", "shown", 120), line("a", "new", 130)]
-    assert [found.data for found in part.read(pb.PublishLogsRequest(lines=again))] == [b"missed\n", b"new\n"]
+    assert [found.data for found in part.read(published(again))] == [b"missed\n", b"new\n"]
 
 
 async def test_followed_log_ends_when_the_service_and_its_tasks_are_removed() -> None:

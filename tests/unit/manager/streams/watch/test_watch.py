@@ -10,9 +10,8 @@ from dataclasses import replace
 import pytest
 
 from core.errors import FailedPrecondition, InvalidArgument, Unavailable
-from core.levels import LEVEL_0_6
-from core.model import Cluster, ConfigSpec, ContainerSpec, Node, Service, ServiceSpec, Task, TaskSpec
 from core.model import Config as StoredConfig
+from core.model import ConfigSpec, ContainerSpec, Node, Service, ServiceSpec, Task, TaskSpec
 from manager.state.store import Commit, Event, EventKind, Transaction
 from manager.streams.watch import Changes, History, Selector, StoreWithHistory, Watches
 from manager.streams.watch.history import BLOCK
@@ -274,14 +273,12 @@ def test_history_from_a_snapshot_has_the_same_changes_and_limits(limits: dict[st
     assert 1100 <= next(restored.since(0, [Task])).version < 1150
 
 
-@pytest.mark.parametrize(("level", "count"), [(LEVEL_0_6, 1), (LEVEL_0_6 - 1, 0)])
-async def test_snapshot_has_the_history_if_all_managers_can_read_it(world: World, level: int, count: int) -> None:
-    await world.put(Cluster(id="c", level=level))
+async def test_snapshot_has_the_history(world: World) -> None:
     version = await world.put(web())
     restarted = World()
     restarted.store.restore(version, StoreWithHistory(world.store, world.watches).freeze()())
     changes, _ = await restarted.watches.changes_since([Selector(id="s1")], 0)
-    assert len(changes) == count
+    assert len(changes) == 1
 
 
 async def test_small_cluster_keeps_old_changes_without_their_objects(world: World) -> None:

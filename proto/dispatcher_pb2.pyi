@@ -649,7 +649,6 @@ class Route(_message.Message):
     sticky: _builtins.bool
     idempotent: _builtins.bool
     password: _builtins.str
-    """`allow` then has another form: see core/settings/passwords.py"""
     check: _builtins.str
     strip: _builtins.bool
     compress: _builtins.bool
@@ -1266,56 +1265,6 @@ class LogSubscription(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___LogSubscription: _TypeAlias = LogSubscription  # noqa: Y015
-
-@_typing.final
-class LogLine(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    SERVICE_ID_FIELD_NUMBER: _builtins.int
-    NODE_ID_FIELD_NUMBER: _builtins.int
-    TASK_ID_FIELD_NUMBER: _builtins.int
-    TIMESTAMP_FIELD_NUMBER: _builtins.int
-    STDERR_FIELD_NUMBER: _builtins.int
-    DATA_FIELD_NUMBER: _builtins.int
-    DETAILS_FIELD_NUMBER: _builtins.int
-    FOLLOWING_FIELD_NUMBER: _builtins.int
-    BLOCK_FIELD_NUMBER: _builtins.int
-    service_id: _builtins.str
-    node_id: _builtins.str
-    task_id: _builtins.str
-    timestamp: _builtins.int
-    stderr: _builtins.bool
-    data: _builtins.bytes
-    details: _builtins.str
-    """key=value,key=value: the log driver's additions"""
-    @_builtins.property
-    def following(self) -> _containers.RepeatedCompositeFieldContainer[Global___LogLine]:
-        """only between managers: the other lines of a batch"""
-
-    @_builtins.property
-    def block(self) -> Global___LogBlock:
-        """only between managers: replaces all other fields"""
-
-    def __init__(
-        self,
-        *,
-        service_id: _builtins.str = ...,
-        node_id: _builtins.str = ...,
-        task_id: _builtins.str = ...,
-        timestamp: _builtins.int = ...,
-        stderr: _builtins.bool = ...,
-        data: _builtins.bytes = ...,
-        details: _builtins.str = ...,
-        following: _abc.Iterable[Global___LogLine] | None = ...,
-        block: Global___LogBlock | None = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["block", b"block"]  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["block", b"block", "data", b"data", "details", b"details", "following", b"following", "node_id", b"node_id", "service_id", b"service_id", "stderr", b"stderr", "task_id", b"task_id", "timestamp", b"timestamp"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___LogLine: _TypeAlias = LogLine  # noqa: Y015
 
 @_typing.final
 class LogSource(_message.Message):

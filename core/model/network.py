@@ -181,7 +181,7 @@ class NetworkService:
     stack: str = ""
     """The name of the service's stack, if any. Tasks find the names of their own stack first."""
     private_names: tuple[str, ...] = ()
-    """Names that resolve only for the tasks of `stack`. Nodes of earlier versions do not resolve them at all."""
+    """Names that resolve only for the tasks of `stack`."""
     old_clients: tuple[str, ...] = ()
     """The ids of tasks whose connections go to the peers with `serves_old_clients`, while there are such peers."""
     resolves_to_self: bool = False

@@ -40,7 +40,7 @@ class SampledRequest:
     is_canary: bool = False
     """Known only with a task's response."""
     is_unavailable: bool = False
-    """Whether the task's status was 503. Routers up to version 0.6.0 do not say."""
+    """Whether the task's status was 503."""
 
 
 @dataclass(frozen=True, slots=True)

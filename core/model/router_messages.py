@@ -66,17 +66,16 @@ class RoutedService:
     passwords: Mapping[str, str] = field(default_factory=dict, repr=False)
     """Maps the routes' `password` to htpasswd lines. A route without an entry accepts no one."""
     fallback: Fallback | None = None
-    """Routers of version 0.4.0 and earlier ignore it."""
     maintenance: Maintenance | None = None
     """They ignore this too."""
     ends_streams: bool = False
-    """Whether a task that leaves `servers` loses its endless streams. Routers up to version 0.5.0 ignore it."""
+    """Whether a task that leaves `servers` loses its endless streams."""
     avoids_outliers: bool = False
     """Whether a task that does clearly worse than the others gets no new clients for a while."""
     pages: Mapping[str, str] = field(default_factory=dict, repr=False)
     """Maps the routes' `page` to HTML. A route without an entry has the router's own pages."""
     stopped_task_id: str = ""
-    """Set while requests wait for the successor of this task. Routers up to version 0.6.0 ignore it."""
+    """Set while requests wait for the successor of this task."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,7 +166,7 @@ class RouterTraffic:
     """Only the routes whose figures have changed."""
     samples: tuple[RouteSample, ...] = ()
     sent_at: int = 0
-    """By the clock of the samples. It is 0 from routers up to version 0.5.0, which take none."""
+    """By the clock of the samples."""
     outliers: tuple[str, ...] = ()
     """The ids of the tasks that the router avoids. It repeats them every second."""
 

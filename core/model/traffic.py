@@ -51,7 +51,7 @@ class RouteStatus:
     refusing: tuple[str, ...] = ()
     """The ids of the tasks that refuse a router's connections."""
     latest: RouteCounts = RouteCounts()
-    """The counts of the last ten seconds. Leaders before version 0.5.0 send none."""
+    """The counts of the last ten seconds."""
     outliers: tuple[str, ...] = ()
     """The ids of the tasks that a router avoids, because they do clearly worse than the others."""
     outage: Regression | None = None

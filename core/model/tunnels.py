@@ -16,8 +16,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 
 WIREGUARD = "wireguard"
-"""The network feature of a node that can encrypt. Leaders of version 0.2.0 would accept the name `encrypted`, and then
-send an encrypted ingress network to nodes that do not encrypt it."""
+"""The network feature of a node that can encrypt."""
 USERSPACE = "wireguard-go"
 """A further network feature of a node that encrypts with this program instead of its kernel."""
 PORT = 7948

@@ -1,13 +1,11 @@
-"""Converts blocks of log lines to messages and back. Versions before 0.7.0 know only a message for each line."""
+"""Converts blocks of log lines to messages and back."""
 
-from collections.abc import Iterable
 from operator import attrgetter
 
 from core.errors import InvalidArgument
-from core.model.logs import LogBlock, LogLine, LogSource
+from core.model.logs import LogBlock, LogSource
 from proto import dispatcher_pb2 as pb
 
-_LINE_FIELDS = attrgetter(*LogLine._fields)
 _SOURCE_FIELDS = attrgetter("service_id", "node_id", "task_id", "stderr", "details")
 
 
@@ -29,11 +27,3 @@ def read_block(message: pb.LogBlock) -> LogBlock:
     if not len(indexes) == len(timestamps) == len(texts) or max(indexes, default=-1) >= len(sources):
         raise InvalidArgument("malformed LogBlock: each line needs a source, a time and a text")
     return LogBlock(list(map(sources.__getitem__, indexes)), timestamps, texts)
-
-
-def line_messages(block: LogBlock) -> list[pb.LogLine]:
-    return [pb.LogLine(**line._asdict()) for line in block]
-
-
-def read_lines(messages: Iterable[pb.LogLine]) -> LogBlock:
-    return LogBlock.of(map(LogLine._make, map(_LINE_FIELDS, messages)))

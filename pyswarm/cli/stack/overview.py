@@ -37,7 +37,7 @@ def overview(client: Client, names: tuple[str, ...], template: str, quiet: bool)
             print_text(f"{service['Spec']['Name']}: {status['Cause']['Message']}", err=True)
     # Visitors may get errors although all tasks run, as in maintenance.
     if without_cause := [service["ID"] for service, status in found if "Cause" not in status]:
-        print_route_problems(read_routes(client, {"service": without_cause}) or ())
+        print_route_problems(read_routes(client, {"service": without_cause}))
 
 
 def _row(service: api.Service, status: api.ServiceStatus) -> Row:

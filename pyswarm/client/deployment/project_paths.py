@@ -32,7 +32,7 @@ def convert_project_paths(
     state = ClusterState(
         objects_of(client, "services", name),
         client.get(VOLUMES, {"all": True}),
-        stored_paths(client) or (),
+        stored_paths(client),
         lambda reference: unless_not_found(lambda: client.get(f"{IMAGES}/{reference}")) is not None,
         pins=copies and not Policy(client.get("/swarm")["Spec"].get("VolumePlacement") or Policy.PREFER).waits,
     )

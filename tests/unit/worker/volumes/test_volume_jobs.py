@@ -71,7 +71,7 @@ async def test_errors_end_a_job_and_unexpected_ones_hide_their_text():
 
 
 class Volumes:
-    features = ("homes",)
+    features = ("restic",)
 
     def offer(self, orders, send):
         self.send = send
@@ -115,6 +115,6 @@ async def test_newly_installed_program_is_registered_without_a_restart(cluster, 
     volumes = Volumes()
     start_agent(volumes=volumes, version="1.2.3")
     await ordered_session(cluster)
-    volumes.features = ("homes", "rsync")
+    volumes.features = ("restic", "rsync")
     description = (await ordered_session(cluster)).received[0].register.description
-    assert (description.version, description.volume_features) == ("1.2.3", ["homes", "rsync"])
+    assert (description.version, description.volume_features) == ("1.2.3", ["restic", "rsync"])

@@ -29,6 +29,7 @@ class StoreEntry(_message.Message):
     PROPOSED_AT_FIELD_NUMBER: _builtins.int
     SPECS_FIELD_NUMBER: _builtins.int
     CHANGES_FIELD_NUMBER: _builtins.int
+    PART_FIELD_NUMBER: _builtins.int
     proposed_at: _builtins.int
     """the leader's time, for created_at and updated_at of the changed objects"""
     @_builtins.property
@@ -37,20 +38,55 @@ class StoreEntry(_message.Message):
 
     @_builtins.property
     def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___Change]: ...
+    @_builtins.property
+    def part(self) -> Global___EntryPart:
+        """an entry with a part has no other field"""
+
     def __init__(
         self,
         *,
         proposed_at: _builtins.int = ...,
         specs: _abc.Iterable[_model_pb2.SharedSpec] | None = ...,
         changes: _abc.Iterable[Global___Change] | None = ...,
+        part: Global___EntryPart | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["part", b"part"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "proposed_at", b"proposed_at", "specs", b"specs"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "part", b"part", "proposed_at", b"proposed_at", "specs", b"specs"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___StoreEntry: _TypeAlias = StoreEntry  # noqa: Y015
+
+@_typing.final
+class EntryPart(_message.Message):
+    """A piece of a serialized StoreEntry that is too large for the log. The parts follow each other directly. The last one
+    applies the whole entry, and any other entry discards the parts before it.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ENTRY_ID_FIELD_NUMBER: _builtins.int
+    COUNT_FIELD_NUMBER: _builtins.int
+    DATA_FIELD_NUMBER: _builtins.int
+    entry_id: _builtins.bytes
+    count: _builtins.int
+    """the number of all parts"""
+    data: _builtins.bytes
+    def __init__(
+        self,
+        *,
+        entry_id: _builtins.bytes = ...,
+        count: _builtins.int = ...,
+        data: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["count", b"count", "data", b"data", "entry_id", b"entry_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___EntryPart: _TypeAlias = EntryPart  # noqa: Y015
 
 @_typing.final
 class Change(_message.Message):
@@ -197,6 +233,7 @@ class StoreSnapshotRecord(_message.Message):
     GATEWAY_FIELD_NUMBER: _builtins.int
     HISTORY_FIELD_NUMBER: _builtins.int
     ENVIRONMENT_FIELD_NUMBER: _builtins.int
+    ENTRY_PART_FIELD_NUMBER: _builtins.int
     level: _builtins.int
     """The first record if the feature level is above 1. Earlier versions of pyswarm refuse a snapshot with this
     record. Otherwise, they would lose the fields that they do not know.
@@ -245,6 +282,10 @@ class StoreSnapshotRecord(_message.Message):
     def gateway(self) -> _model_pb2.Gateway: ...
     @_builtins.property
     def environment(self) -> _model_pb2.Environment: ...
+    @_builtins.property
+    def entry_part(self) -> Global___EntryPart:
+        """of an entry that is still incomplete"""
+
     def __init__(
         self,
         *,
@@ -271,12 +312,13 @@ class StoreSnapshotRecord(_message.Message):
         gateway: _model_pb2.Gateway | None = ...,
         history: _builtins.bytes = ...,
         environment: _model_pb2.Environment | None = ...,
+        entry_part: Global___EntryPart | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "environment", b"environment", "gateway", b"gateway", "history", b"history", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "notifier", b"notifier", "path", b"path", "record", b"record", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "team", b"team", "user", b"user", "volume", b"volume"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "entry_part", b"entry_part", "environment", b"environment", "gateway", b"gateway", "history", b"history", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "notifier", b"notifier", "path", b"path", "record", b"record", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "team", b"team", "user", b"user", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "environment", b"environment", "gateway", b"gateway", "history", b"history", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "notifier", b"notifier", "path", b"path", "record", b"record", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "team", b"team", "user", b"user", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "entry_part", b"entry_part", "environment", b"environment", "gateway", b"gateway", "history", b"history", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "notifier", b"notifier", "path", b"path", "record", b"record", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "team", b"team", "user", b"user", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["spec", "cluster", "node", "service", "task", "secret", "config", "level", "network", "attached_container", "volume", "backup_target", "image", "path", "router", "certificate", "release", "notifier", "team", "user", "gateway", "history", "environment"]  # noqa: Y015
+    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["spec", "cluster", "node", "service", "task", "secret", "config", "level", "network", "attached_container", "volume", "backup_target", "image", "path", "router", "certificate", "release", "notifier", "team", "user", "gateway", "history", "environment", "entry_part"]  # noqa: Y015
     _WhichOneofArgType_record: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_record) -> _WhichOneofReturnType_record | None: ...
 

@@ -12,9 +12,10 @@ from core.codec import dump
 from core.errors import NotLeader, ResourceExhausted, UnknownOutcome
 from core.model import StoreObject, Task
 from manager.state.store import Change, Event, Store, Transaction, encode_entry
+from manager.state.store.entry_parts import parts_of
 from manager.state.store.level import TooNew
 from manager.state.version_skew import too_new_error
-from raft import Consensus
+from raft import MAX_COMMAND, Consensus
 
 T = TypeVar("T")
 Propose = Callable[[Sequence[Change]], Awaitable[None]]
@@ -34,6 +35,7 @@ class _Request:
     """Whether the request must run after all other requests of its entry."""
     alone: bool = False
     """Whether the request needs its own entry, for example because a shared one was too large."""
+    in_thread: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +67,9 @@ class Replicator:
         self._unsettled = False
         """Whether the outcome of an earlier entry is unknown, so that the store may be outdated."""
 
-    async def update(self, decide: Callable[[Transaction], T], *, last: bool = False, alone: bool = False) -> T:
+    async def update(
+        self, decide: Callable[[Transaction], T], *, last: bool = False, alone: bool = False, in_thread: bool = False
+    ) -> T:
         """Run `decide` in a transaction. Return its result after the writes are applied.
 
         `decide` can run several times, so it must have no effect outside the transaction. If it raises, its writes are
@@ -74,8 +78,11 @@ class Replicator:
 
         If `last` is true, `decide` runs once, after all other requests of its entry. If `alone` is true, it gets the
         next entry for itself. The writes are also made if the caller is cancelled.
+
+        With `in_thread`, `decide` runs in a thread on a copy of the store, while all other requests wait. On the event
+        loop, a long decision would stop the heartbeats, and end this manager's leadership.
         """
-        request = _Request(decide, asyncio.get_running_loop().create_future(), last, alone)
+        request = _Request(decide, asyncio.get_running_loop().create_future(), last, alone, in_thread)
         self._waiting.append(request)
         if self._writing is None:
             self._writing = asyncio.create_task(self._write())
@@ -102,6 +109,10 @@ class Replicator:
             waiting, self._waiting = self._waiting, []
             _fail(waiting, error)
             return
+        if slow := next((request for request in self._waiting if request.in_thread), None):
+            self._waiting.remove(slow)
+            await self._round_in_thread(slow)
+            return
         round_ = self._decide()
         requests = [request for request, _ in round_.decided]
         try:
@@ -121,6 +132,29 @@ class Replicator:
                 if not request.done.done():
                     request.done.set_result(result)
 
+    async def _round_in_thread(self, request: _Request) -> None:
+        term = self._consensus.leadership.term
+        now = self._clock.now()
+        try:
+            result, changes, entry = await asyncio.to_thread(_decide_on_copy, request, self._store.copy(), now)
+            self._check_term(term)
+            if changes:
+                await self._commit(entry, changes, now)
+        except Exception as error:
+            _fail((request,), error)
+        except BaseException:
+            _cancel((request,))
+            raise
+        else:
+            if not request.done.done():
+                request.done.set_result(result)
+
+    def _check_term(self, term: int) -> None:
+        """Raise NotLeader if another leader may have written since this manager led in `term`."""
+        leadership = self._consensus.leadership
+        if leadership.term != term:
+            raise NotLeader(leadership.leader_addr)
+
     def _check_leadership(self) -> None:
         """Raise NotLeader on a follower, because its state may be outdated."""
         leadership = self._consensus.leadership
@@ -135,15 +169,27 @@ class Replicator:
 
     async def _propose(self, changes: Sequence[Change]) -> None:
         now = self._clock.now()
+        await self._commit(encode_entry(changes, now, self._store.spec), changes, now)
+
+    async def _commit(self, entry: bytes, changes: Sequence[Change], now: int) -> None:
         request_id = secrets.token_bytes(16)
         self._store.expect(request_id, changes, now)
         try:
-            await self._consensus.propose(encode_entry(changes, now, self._store.spec), request_id)
+            if parts := parts_of(entry, changes, request_id, MAX_COMMAND):
+                await self._propose_parts(parts)
+            else:
+                await self._consensus.propose(entry, request_id)
         except UnknownOutcome:
             self._unsettled = True
             raise
         finally:
             self._store.forget(request_id)
+
+    async def _propose_parts(self, parts: Sequence[bytes]) -> None:
+        term = self._consensus.leadership.term
+        for part in parts:
+            self._check_term(term)  # another leader's entry has discarded the earlier parts
+            await self._consensus.propose(part, secrets.token_bytes(16))
 
     def _next(self) -> tuple[list[_Request], list[_Request]]:
         for position, request in enumerate(self._waiting):
@@ -201,6 +247,17 @@ class _Load:
         self.total += growth
         self._sizes |= sizes
         return True
+
+
+def _decide_on_copy(
+    request: _Request, new_transaction: Callable[[], Transaction], now: int
+) -> tuple[Any, list[Change], bytes]:
+    """Return the request's result, its changes, and their entry."""
+    transaction = new_transaction()
+    result = request.decide(transaction)
+    changes = transaction.changes()
+    transaction.rollback()
+    return result, changes, encode_entry(changes, now, transaction.spec)
 
 
 def _size(item: StoreObject) -> int:

@@ -15,6 +15,7 @@ from manager.state.store.transaction import Transaction
 from proto import store_pb2
 
 _CHUNK = 256 << 10
+_MAX_CHUNK = 1 << 20
 _LENGTH = 4
 
 
@@ -24,6 +25,7 @@ class Frozen:
     def __init__(self, tables: Tables, history: Iterable[bytes] = ()) -> None:
         self._history = history
         self._specs = tables.specs()
+        self._entry_parts = list(tables.entry_parts)
         self._objects: dict[str, list[Any]] = {field: tables.all(kind) for field, kind in KINDS.items()}
 
     def chunks(self) -> Iterator[bytes]:
@@ -33,7 +35,8 @@ class Frozen:
             data = record.SerializeToString()
             buffer += len(data).to_bytes(_LENGTH, "big") + data
             if len(buffer) >= _CHUNK:
-                yield bytes(buffer)
+                # A release can be larger than the largest chunk that Raft takes.
+                yield from (bytes(buffer[start : start + _MAX_CHUNK]) for start in range(0, len(buffer), _MAX_CHUNK))
                 buffer.clear()
         yield bytes(buffer)
 
@@ -55,6 +58,8 @@ class Frozen:
             for item in items:
                 record: dict[str, Any] = {field: contents(item)}
                 yield store_pb2.StoreSnapshotRecord(**record)
+        for part in self._entry_parts:
+            yield store_pb2.StoreSnapshotRecord(entry_part=part)
         for data in self._history:
             yield store_pb2.StoreSnapshotRecord(history=data)
 
@@ -71,6 +76,8 @@ def thaw(chunks: Iterator[bytes]) -> tuple[Tables, list[bytes]]:
             specs |= unpack_specs([record.spec])
         elif field == "history":
             history.append(record.history)
+        elif field == "entry_part":
+            tables.entry_parts.append(record.entry_part)
         elif field == "level" and record.level <= LEVEL:
             continue
         elif field in (None, "level"):

@@ -9,6 +9,7 @@ from core.levels import LEVEL, LEVEL_0_3
 from core.model import Cluster, Meta, Node, Service, StoreObject
 from core.settings.sidecars import SIDECAR_OF
 from manager.state.store.entry import decode_entry, with_omitted_data
+from manager.state.store.entry_parts import completed_entry
 from manager.state.store.events import Commit, Event, EventKind
 from manager.state.store.fast_replace import changed
 from manager.state.store.kinds import KINDS
@@ -70,6 +71,7 @@ class Store(View):
         self._expected.pop(request_id, None)
 
     def apply(self, index: int, request_id: bytes, command: bytes) -> None:
+        command = completed_entry(command, self._tables.entry_parts)
         expected = self._expected.pop(request_id, None)
         changes, proposed_at = expected if expected is not None else decode_entry(command, self.spec)
         step = self._move_times(changes[0].object) if changes else 0

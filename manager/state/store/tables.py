@@ -6,6 +6,7 @@ from typing import Any, cast
 from core.codec import SpecKey
 from core.model import AttachedContainer, Cluster, Config, Network, Node, Secret, Service, StoreObject, Task, TaskSpec
 from manager.state.store.kinds import KINDS, STORED, Kind
+from proto import store_pb2
 
 Slot = int | str
 """The slot number of a replicated service's task, or the node id of a global service's task."""
@@ -52,6 +53,8 @@ class Tables:
         """The tasks by service id and slot. Tuples need less memory than dicts."""
         self._specs: dict[SpecKey, tuple[TaskSpec, int]] = {}
         """The specs of tasks, each with the number of tasks that use it."""
+        self.entry_parts: list[store_pb2.EntryPart] = []
+        """The parts of an entry whose last part has not been applied yet."""
 
     def get(self, kind: type[Any], object_id: str) -> StoreObject | None:
         found: StoreObject | None = self._by_kind[kind].get(object_id)

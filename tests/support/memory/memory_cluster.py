@@ -58,11 +58,12 @@ from manager.scheduler.memory import UNMEASURED, MemoryUse
 from manager.state.controller_runner import ControllerRunner
 from manager.state.replicator import Replicator
 from manager.state.store import Commit, Event, Store, Transaction, encode_entry
+from manager.state.store.entry_parts import parts_of
 from manager.storage.volumes.keeper import VolumeKeeper
 from manager.workloads.autoscaler.controller import Autoscaler
 from manager.workloads.cron import CronScheduler
 from manager.workloads.one_offs import Leases
-from raft import Member
+from raft import MAX_COMMAND, Member
 from tests.support.fakes.clock import ManualClock
 from tests.support.memory.one_manager import LoneConsensus
 
@@ -280,7 +281,8 @@ class _Settling(LoneConsensus):
         transaction.rollback()
         if changes:
             entry = encode_entry(changes, self._clock.now(), self._store.spec)
-            await super().propose(entry, new_id().encode())
+            for part in parts_of(entry, changes, new_id().encode(), MAX_COMMAND) or [entry]:
+                await super().propose(part, new_id().encode())
 
     def _take(self, commit: Commit) -> None:
         self._events.extend(commit.events)

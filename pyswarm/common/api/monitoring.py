@@ -8,10 +8,12 @@ Subject = TypedDict("Subject", {"Type": str, "Name": str, "ID": str}, total=Fals
 
 
 class Finding(TypedDict):
-    Code: str
-    Kind: str
+    """A finding. The daemon always sends the first four keys, but a client's own notes may have only `Message`."""
+
+    Code: NotRequired[str]
+    Kind: NotRequired[str]
     """The same as `Code`."""
-    Severity: str
+    Severity: NotRequired[str]
     Message: str
     Subject: NotRequired[Subject]
     Services: NotRequired[list[str]]

@@ -181,8 +181,11 @@ async def test_admins_credentials_stay_with_their_repository(
 
 async def test_routers_problem_names_no_foreign_service(gateway: RunningGateway, ana, pyswarm) -> None:
     await pyswarm("service", "create", "--detach", "--name", "hidden", "--publish", "80:80", "busybox")
-    spec = service("shop_b") | {"Labels": {"pyswarm.route.1.host": "shop.test", "pyswarm.route.1.port": "80"}}
-    assert (await ana.post("/services/create", json=spec, headers={"Pyswarm-With-Stack": "1"})).status == 201
+    await call(ana, "POST", "/services/create", service("shop_b"))
+    stored = gateway.cluster.store.service_by_name("shop_b")
+    labels = {**stored.spec.labels, "pyswarm.route.1.host": "shop.test", "pyswarm.route.1.port": "80"}
+    # The API refuses a route while another service has the router's port, except within a release.
+    await gateway.cluster.write(lambda tx: tx.change(stored, spec=replace(stored.spec, labels=labels)))
     for path in ("/pyswarm/routes", "/pyswarm/findings", "/pyswarm/services/shop_b/explain"):
         text = (await call(ana, "GET", path))[1]
         assert ("the router has a problem" in text, "hidden" in text) == (True, False), path

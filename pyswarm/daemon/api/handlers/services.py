@@ -7,7 +7,7 @@ from aiohttp import web
 
 from core.errors import InvalidArgument, ServiceRefused
 from core.ids import is_id
-from core.levels import COMPLETE_SPEC_HEADER, WITH_STACK_HEADER
+from core.levels import COMPLETE_SPEC_HEADER
 from core.model import MountType, Service, ServiceSpec
 from core.settings.socket_mounts import service_notes
 from manager.control import TaskCounts
@@ -80,7 +80,7 @@ async def create(request: web.Request) -> web.Response:
     spec = with_credentials(read_service_spec(body), request)
     warnings = data_warnings(request, spec, None)
     request_id = request_id_of(request, as_json(body))
-    service = await rpc(cluster.create_service(spec, request_id, author(request), _is_with_stack(request)))
+    service = await rpc(cluster.create_service(spec, request_id, author(request)))
     log_change(request, service.spec.name, "create")
     warnings += warnings_about(request, spec, None, service)
     return json_response(api.Created(ID=service.id, **omit_zero(Warnings=warnings)), status=201)
@@ -103,7 +103,7 @@ async def update(request: web.Request) -> web.Response:
     warnings: list[str] = []
     if rollback == "previous":
         service_id = ref if is_id(ref) else (await rpc(cluster.get_service(ref))).id
-        service = await rpc(cluster.rollback_service(service_id, wanted, author(request), _is_with_stack(request)))
+        service = await rpc(cluster.rollback_service(service_id, wanted, author(request)))
         log_change(request, service.spec.name, "rollback")
     else:
         body = await read_body(request)
@@ -116,7 +116,7 @@ async def update(request: web.Request) -> web.Response:
         spec = with_credentials(spec, request, current)
         if current.meta.version == wanted and only_repeats_login(spec, request, current):
             return json_response(api.Warnings(Warnings=warnings or None))
-        service = await rpc(cluster.update_service(current.id, wanted, spec, author(request), _is_with_stack(request)))
+        service = await rpc(cluster.update_service(current.id, wanted, spec, author(request)))
         log_change(request, current.spec.name, "update")
         warnings += warnings_about(request, spec, current, service)
         warnings += login_warnings(request, current)
@@ -132,10 +132,6 @@ def _stored_at(request: web.Request, service_id: str, wanted: int) -> Service | 
     view = node_of(request).view()
     service = view.service(service_id) if view is not None else None
     return service if service is not None and service.meta.version == wanted else None
-
-
-def _is_with_stack(request: web.Request) -> bool:
-    return WITH_STACK_HEADER in request.headers
 
 
 def _with_omitted_fields(request: web.Request, spec: ServiceSpec, body: object, current: ServiceSpec) -> ServiceSpec:

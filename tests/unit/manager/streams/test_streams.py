@@ -13,7 +13,7 @@ import grpc
 import pytest
 
 from core.codec import encode
-from core.errors import FailedPrecondition, NotFound, Unavailable
+from core.errors import InvalidArgument, NotFound, Unavailable
 from core.model import Node, NodeDescription, NodeState, NodeStatus, Role
 from core.transport.streams import KEPT_CONNECTIONS, MAX_DATA, Stream
 from identity.access import AccessInterceptor
@@ -102,9 +102,9 @@ async def test_manager_gets_the_error_of_the_node():
             await stream.receive()
 
 
-async def test_node_refuses_a_kind_of_request_that_it_does_not_know():
+async def test_node_refuses_a_request_without_a_kind():
     async with world(echo) as made, made.streams.open("w", StreamRequest()) as stream:
-        with pytest.raises(FailedPrecondition, match="update it"):
+        with pytest.raises(InvalidArgument, match="has no kind"):
             await stream.receive()
 
 
@@ -294,13 +294,6 @@ async def test_leader_invites_connected_nodes_whose_version_has_streams():
             leader.dispatcher.invite("n2", invitation)
         leader.dispatcher.invite("n1", invitation)
         assert await agent.next("invitation") == invitation
-
-
-async def test_leader_names_a_node_whose_version_has_no_streams():
-    async with leading() as leader, leader.agent("n1") as agent:
-        await agent.welcomed()
-        with pytest.raises(FailedPrecondition, match="pyswarm on node host does not have this feature: update it"):
-            leader.dispatcher.invite("n1", StreamInvitation())
 
 
 async def test_concurrent_streams_use_the_connections_of_earlier_ones():

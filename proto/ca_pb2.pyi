@@ -40,21 +40,25 @@ class GetRootCAResponse(_message.Message):
     CERT_FIELD_NUMBER: _builtins.int
     NOW_FIELD_NUMBER: _builtins.int
     DATA_PATH_PORT_FIELD_NUMBER: _builtins.int
+    FORMAT_FIELD_NUMBER: _builtins.int
     cert: _builtins.bytes
     now: _builtins.int
-    """the manager's clock, in nanoseconds since 1970; 0 from earlier versions"""
+    """the manager's clock, in nanoseconds since 1970"""
     data_path_port: _builtins.int
-    """the cluster's UDP port for overlay networks; 0 from earlier versions"""
+    """the cluster's UDP port for overlay networks"""
+    format: _builtins.int
+    """that of the manager's version; a node of another version does not join"""
     def __init__(
         self,
         *,
         cert: _builtins.bytes = ...,
         now: _builtins.int = ...,
         data_path_port: _builtins.int = ...,
+        format: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cert", b"cert", "data_path_port", b"data_path_port", "now", b"now"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cert", b"cert", "data_path_port", b"data_path_port", "format", b"format", "now", b"now"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -73,9 +77,7 @@ class IssueCertificateRequest(_message.Message):
     """PEM; the server uses only its public key"""
     availability: _builtins.int
     @_builtins.property
-    def addresses(self) -> Global___JoiningAddresses:
-        """absent from versions before 0.7.0"""
-
+    def addresses(self) -> Global___JoiningAddresses: ...
     def __init__(
         self,
         *,

@@ -71,7 +71,7 @@ class BootstrapServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ReplaceCertificate(self, request, context):
-        """Renews a certificate that TLS refuses because of its dates. Only the leader serves it. Since 0.7.0.
+        """Renews a certificate that TLS refuses because of its dates. Only the leader serves it.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -38,7 +38,7 @@ class BootstrapStub:
     IssueCertificate: _grpc.UnaryUnaryMultiCallable[_ca_pb2.IssueCertificateRequest, _ca_pb2.IssueCertificateResponse]
     """The token determines the role. Followers forward the call to the leader."""
     ReplaceCertificate: _grpc.UnaryUnaryMultiCallable[_ca_pb2.ReplaceCertificateRequest, _ca_pb2.IssueCertificateResponse]
-    """Renews a certificate that TLS refuses because of its dates. Only the leader serves it. Since 0.7.0."""
+    """Renews a certificate that TLS refuses because of its dates. Only the leader serves it."""
 
 @_typing.type_check_only
 class BootstrapAsyncStub(BootstrapStub):
@@ -50,7 +50,7 @@ class BootstrapAsyncStub(BootstrapStub):
     IssueCertificate: _aio.UnaryUnaryMultiCallable[_ca_pb2.IssueCertificateRequest, _ca_pb2.IssueCertificateResponse]  # type: ignore[assignment]
     """The token determines the role. Followers forward the call to the leader."""
     ReplaceCertificate: _aio.UnaryUnaryMultiCallable[_ca_pb2.ReplaceCertificateRequest, _ca_pb2.IssueCertificateResponse]  # type: ignore[assignment]
-    """Renews a certificate that TLS refuses because of its dates. Only the leader serves it. Since 0.7.0."""
+    """Renews a certificate that TLS refuses because of its dates. Only the leader serves it."""
 
 class BootstrapServicer(metaclass=_abc_1.ABCMeta):
     """For nodes without a valid certificate. Served on the managers' port plus one, with limits on rate and size."""
@@ -77,7 +77,7 @@ class BootstrapServicer(metaclass=_abc_1.ABCMeta):
         request: _ca_pb2.ReplaceCertificateRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_ca_pb2.IssueCertificateResponse, _abc.Awaitable[_ca_pb2.IssueCertificateResponse]]:
-        """Renews a certificate that TLS refuses because of its dates. Only the leader serves it. Since 0.7.0."""
+        """Renews a certificate that TLS refuses because of its dates. Only the leader serves it."""
 
 def add_BootstrapServicer_to_server(servicer: BootstrapServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
 

@@ -2042,19 +2042,22 @@ class ManagerStatus(_message.Message):
     ADDR_FIELD_NUMBER: _builtins.int
     LEADER_FIELD_NUMBER: _builtins.int
     REACHABILITY_FIELD_NUMBER: _builtins.int
+    HAS_OTHER_VERSION_FIELD_NUMBER: _builtins.int
     addr: _builtins.str
     leader: _builtins.bool
     reachability: _builtins.int
+    has_other_version: _builtins.bool
     def __init__(
         self,
         *,
         addr: _builtins.str = ...,
         leader: _builtins.bool = ...,
         reachability: _builtins.int = ...,
+        has_other_version: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addr", b"addr", "leader", b"leader", "reachability", b"reachability"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addr", b"addr", "has_other_version", b"has_other_version", "leader", b"leader", "reachability", b"reachability"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -6,6 +6,7 @@ from typing import Protocol
 
 from core.clock import MILLISECOND, SECOND
 from core.errors import InvalidArgument, PyswarmError
+from core.levels import LEVEL
 
 MAX_COMMAND = 1 << 20
 """In bytes."""
@@ -56,6 +57,10 @@ class Member:
     """A learner has no vote until it has received all committed entries."""
     level: int = 0
     """The format of the member's version; 0 if unknown."""
+
+    @property
+    def has_other_version(self) -> bool:
+        return self.level not in (0, LEVEL)
 
 
 @dataclass(frozen=True, slots=True)

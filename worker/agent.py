@@ -59,6 +59,10 @@ from worker.volumes import Volumes
 _RENEWAL_TIME = 100.0
 """If the cluster has grown, its agents open new sessions with longer ping times within this time (in seconds). With
 the old times, pings would cost the leader more CPU time than heartbeats."""
+_OTHER_VERSION = (
+    "the leader runs another version of pyswarm, so this node keeps its tasks, but gets no changes: run "
+    "`pyswarm node upgrade`, which upgrades the managers first"
+)
 
 
 class Agent:
@@ -136,6 +140,7 @@ class Agent:
         self._keeping: asyncio.Task[None] | None = None
         self._session: Session | None = None
         self._connected = False
+        self._leader_has_other_version = False
         self._keeper.timing = database.timing()
         self._timeouts = self._keeper.timing.timeouts()
         """The timeouts of the last session."""
@@ -167,7 +172,9 @@ class Agent:
 
     @property
     def outage(self) -> str:
-        """A warning if this node cannot reach the leader; else empty."""
+        """A warning if this node gets no tasks from a leader; else empty."""
+        if self._connected and self._leader_has_other_version:
+            return _OTHER_VERSION
         return self._keeper.outage
 
     @property
@@ -300,8 +307,9 @@ class Agent:
 
     # The next methods implement `worker.session.session.Handler`.
 
-    def on_welcome(self, term: int) -> None:
-        self._standbys.term = term
+    def on_welcome(self, term: int, has_other_version: bool) -> None:
+        self._leader_has_other_version = has_other_version
+        self._standbys.term = 0 if has_other_version else term
         self._connected = True
         self._welcomed.set()
         self._keeper.welcomed()

@@ -166,6 +166,8 @@ class ManagerStatus:
     """host:port of the Raft and control server."""
     leader: bool = False
     reachability: Reachability = Reachability.UNKNOWN
+    has_other_version: bool = False
+    """Whether it has stated another version than the leader's when it last connected."""
 
 
 @dataclass(frozen=True, slots=True)

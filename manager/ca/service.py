@@ -10,6 +10,7 @@ import grpc
 
 from core.clock import SECOND, Clock
 from core.errors import PermissionDenied, ResourceExhausted
+from core.levels import LEVEL
 from core.logs import logger
 from core.transport.client_addresses import source_of_address
 from identity.access import AccessInterceptor, Context, peer_identity
@@ -61,7 +62,9 @@ class BootstrapService(BootstrapServicer):
     async def GetRootCA(self, request: pb.GetRootCARequest, context: Context) -> pb.GetRootCAResponse:
         self._count(context)
         authority = self._authority
-        return pb.GetRootCAResponse(cert=authority.root, now=self._clock.now(), data_path_port=authority.data_path_port)
+        return pb.GetRootCAResponse(
+            cert=authority.root, now=self._clock.now(), data_path_port=authority.data_path_port, format=LEVEL
+        )
 
     async def IssueCertificate(
         self, request: pb.IssueCertificateRequest, context: Context

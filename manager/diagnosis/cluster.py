@@ -5,12 +5,12 @@ from dataclasses import replace
 
 from core.model import Node, Reachability, Service
 from core.model.autoscale import AutoscaleStatus
-from core.versions import mixed_versions
 from manager.diagnosis.clocks import of_clocks
 from manager.diagnosis.encryption import of_conversion
 from manager.diagnosis.nodes import of_nodes, subject_of_node
 from manager.diagnosis.releases import of_expiries, of_releases, of_worse_paths
 from manager.diagnosis.route_check import RouteCheck
+from manager.diagnosis.versions import of_outdated_managers, of_versions
 from manager.finding import CLUSTER, Code, Finding, Severity, Subject, SubjectKind, about, subject_of
 from manager.images.findings import of_images
 from manager.notifications.notifiers import of_notifiers
@@ -40,19 +40,13 @@ def of_objects(view: View, now: int) -> list[Finding]:
         *of_tokens(view, now),
     )
     of_stacks = (*of_releases(view, now), *of_worse_paths(view, now), *of_expiries(view, now))
-    of_cluster = (*_of_versions(view), *of_conversion(view), *of_notifiers(view))
+    of_cluster = (*of_versions(view), *of_conversion(view), *of_notifiers(view))
     return [*of_cluster, *of_nodes(view, now), *of_clocks(view), *of_data, *of_stacks]
 
 
-def _of_versions(view: View) -> Iterator[Finding]:
-    described = (node.description for node in view.nodes() if node.description and node.description.hostname)
-    if message := mixed_versions((item.hostname, item.version) for item in described):
-        command = "pyswarm node upgrade"
-        yield Finding(Code.VERSIONS, Severity.WARNING, message, "to upgrade all", command=command, subject=CLUSTER)
-
-
-def of_managers(nodes: Iterable[Node]) -> Iterator[Finding]:
+def of_managers(nodes: Sequence[Node]) -> Iterator[Finding]:
     """Yield the findings about the quorum. `nodes` have the reachability that the leader sees."""
+    yield from of_outdated_managers(nodes)
     managers = [(node, node.manager.reachability) for node in nodes if node.manager is not None]
     lost = [node for node, reachability in managers if reachability is not Reachability.REACHABLE]
     reachable = len(managers) - len(lost)

@@ -17,6 +17,7 @@ from manager.diagnosis.nodes import on_nodes
 from manager.diagnosis.placement import is_on_down_node, is_waiting, lost_nodes, main_reason, unplaced
 from manager.diagnosis.releases import since_release, suspected_release
 from manager.diagnosis.tasks import assigned
+from manager.diagnosis.versions import of_held_up_change
 from manager.finding import (
     ROLLBACK_WARNING,
     START_TIME,
@@ -70,6 +71,7 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
         ended = not_restarted(view, stable, now)
     up_to_date = [task for task in live if not is_dirty(view, task, service_for(service, task))]
     found = [
+        *of_held_up_change(view, service, has_old_tasks=len(up_to_date) < len(live)),
         *_update(view, service, now),
         *quorum.of_members(view, service, missing),
         *of_cron_job(view, service, now),

@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any, Generic
 
 from core.clock import Clock
-from core.errors import NotLeader, Unavailable
+from core.errors import FailedPrecondition, NotLeader, Unavailable
 from core.ids import IdSource
 from core.logs import logger
 from core.model import NodeDescription, Role
@@ -17,6 +17,7 @@ from manager.dispatcher.liveness import CatchUp
 from manager.dispatcher.nodes import Machine, is_registered
 from manager.dispatcher.session import AgentSession
 from manager.dispatcher.wake_queue import WakeQueue
+from manager.rules.nodes import is_outdated
 from manager.state.replicator import Replicator
 from manager.state.store import Store
 from proto.dispatcher_pb2 import Register
@@ -91,21 +92,21 @@ class Dispatcher(Generic[Feeds]):
             raise self._not_leader()
         session, node = self._sessions.get(node_id), self._store.node(node_id)
         name = node.description.hostname if node is not None and node.description is not None else node_id
+        if session is None and is_outdated(node):
+            raise FailedPrecondition(f"node {name} runs another version of pyswarm: run `pyswarm node upgrade`")
         if session is None:
             raise Unavailable(f"node {name} is not connected to the managers")
         session.invite(invitation)
 
     async def run(self) -> None:
         """Run this only while this manager leads."""
-        self._term = self._new_term(self._leadership().term)
+        term = self._term = self._new_term(self._leadership().term)
         log.info("dispatcher started")
         try:
-            await self._term.run(self._standbys.release())
+            await term.run(self._standbys.release())
         finally:
             self._term = None
-            for session in self._sessions.values():
-                session.close(self._not_leader())
-            self._sessions.clear()
+            term.close(self._not_leader())
 
     def close(self) -> None:
         """End the standby sessions, so that the server need not wait for them when it stops."""

@@ -77,6 +77,7 @@ def session_info(cluster: ClusterInfo, node: Node) -> pb.SessionInfo:
         returned_at=(),
         engine_returned_at=0,
         nat_address="",
+        other_version_since=0,
     )
     return pb.SessionInfo(
         node=encode(sent),

@@ -1,7 +1,9 @@
 """Serves the agents' sessions while this manager is the leader."""
 
 import asyncio
+from collections import ChainMap
 from collections.abc import Callable, Collection, Sequence
+from functools import partial
 from typing import Generic, TypeVar
 
 from core.clock import SECOND, Clock
@@ -30,6 +32,7 @@ from manager.dispatcher.task_feed import TaskFeed
 from manager.dispatcher.wake_queue import WakeQueue
 from manager.dispatcher.writes import OBJECT_SIZE, Decide, NodeWriter, ReportWriter, WriteQueue
 from manager.rules.cluster_time import cluster_time
+from manager.rules.nodes import applies_changes
 from manager.state.replicator import Replicator
 from manager.state.store import Commit, Event, EventKind, Store, Transaction
 from proto import dispatcher_pb2 as pb
@@ -37,6 +40,8 @@ from raft import Member
 
 _ROLE_LIMIT = 5.0
 """Seconds within which a demoted node must reconnect with its new certificate."""
+_CATCH_UP = 2.0
+"""Seconds in which an upgraded node can report what its tasks have done meanwhile. Releases go on only afterwards."""
 
 Feeds = TypeVar("Feeds", bound=Sequence[Feed])
 
@@ -49,6 +54,9 @@ class LeaderTerm(Generic[Feeds]):
     The open sessions are stored in `sessions`; the keys are node ids. `on_suspicion` is called when the set of suspect
     nodes changes. The connection of a suspect node is broken. `new_feeds` gets the feed of tasks, and returns all feeds
     in their order. `number` is the Raft term.
+
+    The session of a node with another version is not in `sessions`, and has no feeds. It carries only the messages
+    that never change: heartbeats, the session information, and the node's certificate.
     """
 
     def __init__(
@@ -72,6 +80,8 @@ class LeaderTerm(Generic[Feeds]):
         self._members = members
         self._on_suspicion = on_suspicion
         self._sessions = sessions
+        self._of_other_versions: dict[str, AgentSession] = {}
+        self._all_sessions = ChainMap(sessions, self._of_other_versions)
         self._timeout_factor = timeout_factor
         self._writes = WriteQueue(replicator)
         self._reports = ReportWriter(self._writes)
@@ -79,7 +89,7 @@ class LeaderTerm(Generic[Feeds]):
         self.liveness = Liveness(cluster_timing(store, timeout_factor))
         self._cluster = cluster_info(store, members(), self.liveness.timing)
         self._registrations = RegistrationLimit()
-        self._clones = Clones(store, sessions, self.liveness, self._nodes, clock.now())
+        self._clones = Clones(store, self._all_sessions, self.liveness, self._nodes, clock.now())
         self._wake_queue = WakeQueue()
         self._monitor = LivenessMonitor(self.liveness, self._writes, clock, catch_up, self._heartbeats_missed)
         self._timer_errors: asyncio.Queue[Exception] = asyncio.Queue()
@@ -154,7 +164,7 @@ class LeaderTerm(Generic[Feeds]):
         except BaseException as error:
             if isinstance(error, PyswarmError):
                 self._registrations.undo_last(node_id)
-            has_session = node_id in self._sessions
+            has_session = node_id in self._all_sessions
             self.liveness.not_registered(node_id, self._clock.now(), has_session)
             self._on_suspicion()
             raise
@@ -164,24 +174,41 @@ class LeaderTerm(Generic[Feeds]):
         node = self._store.node(node_id)
         if node is None:
             raise Removed(node_id)
-        session = AgentSession(self._ids(), node_id, identity.role, self._number, self.feeds, self._wake_queue)
-        session.machine = machine
         self._close(node_id, Unavailable(f"node {node_id} has opened another session"))
-        self._sessions[node_id] = session
-        session.send_info(session_info(self._cluster, node))
-        for feed in self.feeds:
-            feed.open(session, registration)
+        session = self._open(identity, node, registration)
+        session.machine = machine
         if self.liveness.is_suspect(node_id):
             self.liveness.reconnected(node_id)
             self._on_suspicion()
         log.info("node registered", node=node_id, hostname=description.hostname, addr=machine.addr)
         return session
 
+    def _open(self, identity: NodeIdentity, node: Node, registration: pb.Register) -> AgentSession:
+        is_served = node.description is not None and not nodes.has_other_version(node.description)
+        feeds = self.feeds if is_served else ()
+        session = AgentSession(self._ids(), node.id, identity.role, self._number, feeds, self._wake_queue)
+        (self._sessions if is_served else self._of_other_versions)[node.id] = session
+        session.send_info(session_info(self._cluster, node))
+        for feed in feeds:
+            feed.open(session, registration)
+        if is_served and node.other_version_since:
+            self._call_later(_CATCH_UP, partial(self._record_upgrade, node.id))
+        return session
+
+    def _record_upgrade(self, node_id: str) -> None:
+        if not self._ended:
+            self._nodes.update(node_id, "version", lambda _, node: nodes.as_upgraded(node))
+
+    def close(self, error: PyswarmError) -> None:
+        """End all sessions."""
+        for node_id in list(self._all_sessions):
+            self._close(node_id, error)
+
     def session_ended(self, session: AgentSession) -> None:
         """Close the session. The node is suspect until it reconnects."""
         session.close()
-        if self._sessions.get(session.node_id) is session:
-            del self._sessions[session.node_id]
+        if self._all_sessions.get(session.node_id) is session:
+            self._close(session.node_id)
             self.liveness.disconnected(session.node_id)
             self._on_suspicion()
             self._node_left(session.node_id)
@@ -197,18 +224,20 @@ class LeaderTerm(Generic[Feeds]):
         session.last_message_at = self._clock.now()
         self.liveness.heartbeat(session.node_id, session.last_message_at)
         match message.WhichOneof("body"):
-            case "status":
-                statuses = read_report(message.status, session.node_id, self._store)
-                self._reports.add(session, message.status.sequence, statuses)
             case "certificate":
                 self._receive_certificate(session.node_id, message.certificate)
             case "register":
                 raise InvalidArgument("this session is already registered: open a new session")
+            case _ if session.node_id in self._of_other_versions:
+                pass
+            case "status":
+                statuses = read_report(message.status, session.node_id, self._store)
+                self._reports.add(session, message.status.sequence, statuses)
             case str(body) if body in self._receivers:
                 self._receivers[body](session, getattr(message, body))
 
-    def _close(self, node_id: str, error: PyswarmError) -> None:
-        session = self._sessions.pop(node_id, None)
+    def _close(self, node_id: str, error: PyswarmError | None = None) -> None:
+        session = self._sessions.pop(node_id, None) or self._of_other_versions.pop(node_id, None)
         if session is not None:
             session.close(error)
 
@@ -231,8 +260,9 @@ class LeaderTerm(Generic[Feeds]):
 
     async def _adopt_nodes(self, standbys: Collection[str]) -> None:
         alive = [node.id for node in self._store.nodes() if node.status.state is not NodeState.DOWN]
+        served = [node_id for node_id in alive if applies_changes(self._store.node(node_id))]
         for feed in self.feeds:
-            feed.begin(alive)
+            feed.begin(served)
         self._tasks.hold.begin(nodes=len(alive), standbys=len(standbys))
         delay = time_on_former_period(self._store, self._timeout_factor, cluster_time(self._store, self._clock.now()))
         await self._monitor.expect(alive, standbys, delay)
@@ -272,7 +302,7 @@ class LeaderTerm(Generic[Feeds]):
             self.liveness.forget(node.id)
         elif node.status.state is NodeState.DOWN and not self.liveness.is_alive(node.id):
             self.liveness.forget(node.id)
-        session = self._sessions.get(node.id)
+        session = self._all_sessions.get(node.id)
         if session is None or event.kind is not EventKind.UPDATE:
             return
         session.send_info(session_info(self._cluster, node))
@@ -294,7 +324,7 @@ class LeaderTerm(Generic[Feeds]):
         if cluster == self._cluster:
             return
         self._cluster = cluster
-        for node_id, session in self._sessions.items():
+        for node_id, session in self._all_sessions.items():
             node = self._store.node(node_id)
             if node is not None:
                 session.send_info(session_info(cluster, node), is_broadcast=True)

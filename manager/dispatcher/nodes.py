@@ -10,15 +10,14 @@ from urllib.parse import unquote
 from core.clock import SECOND
 from core.codec import decode
 from core.errors import InvalidArgument, NotFound
-from core.levels import LEVEL_0_5, LEVEL_0_6, LEVEL_0_7
+from core.levels import LEVEL
 from core.model import Availability, Node, NodeDescription, NodeState, NodeStatus, Silence
 from core.model.node_addresses import AddressKind, kind_of
 from core.text import has_control_characters
 from manager.orchestrator.moves import PROBATION
 from manager.rules.members import quorum_of
-from manager.rules.nodes import KEPT_RETURNS
+from manager.rules.nodes import KEPT_RETURNS, OTHER_VERSION, is_lost
 from manager.state.store import Transaction, View
-from manager.state.store.level import level_of
 from proto import dispatcher_pb2 as pb
 
 MAX_DESCRIPTION = 64 << 10
@@ -37,7 +36,7 @@ class Machine(NamedTuple):
     """The machine from which a node calls."""
 
     id: str = ""
-    """Empty before version 0.5.0, and if nothing is known about the hardware."""
+    """Empty if nothing is known about the hardware."""
     addr: str = ""
     """The advertised address."""
     source: str = ""
@@ -84,24 +83,30 @@ def host_of(peer: str) -> str:
 def register(tx: Transaction, node_id: str, description: NodeDescription, machine: Machine, now: int) -> None:
     """Store the node's description and address. The node is down if its engine does not work.
 
+    A node of another version stays down if it was lost or is new, because it knows none of the present tasks.
+
     Raises NotFound if the node was removed.
     """
     node = tx.node(node_id)
     if node is None:
         raise NotFound(f"node {node_id} is not in the cluster; join it again")
-    state = NodeState.DOWN if description.engine_error else NodeState.READY
-    status = replace(_next_status(tx, node.status, state, description.engine_error, now), addr=machine.addr)
+    problem = description.engine_error
+    if has_other_version(description) and (is_lost(node) or node.description is None):
+        problem = OTHER_VERSION
+    state = NodeState.DOWN if problem else NodeState.READY
+    status = replace(_next_status(node.status, state, problem, now), addr=machine.addr)
     if state is NodeState.READY and node.status.state is NodeState.DOWN and _has_members(tx, node):
         status = replace(status, probation_end=now + PROBATION)
     registered = replace(node, status=status, description=description)
-    if level_of(tx) >= LEVEL_0_5:
-        registered = replace(registered, machine_id=machine.id)
-    if level_of(tx) >= LEVEL_0_7:
-        registered = replace(registered, nat_address=nat_address(machine.source, description))
+    registered = replace(registered, machine_id=machine.id, nat_address=nat_address(machine.source, description))
+    if has_other_version(description):
+        registered = replace(registered, other_version_since=node.other_version_since or now)
+    elif is_lost(node):
+        registered = replace(registered, other_version_since=0)
     if state is NodeState.READY and _is_silent(node):
         registered = replace(registered, returned_at=(*node.returned_at, now)[-KEPT_RETURNS:])
     had_engine_error = node.description is not None and bool(node.description.engine_error)
-    if state is NodeState.READY and had_engine_error and level_of(tx) >= LEVEL_0_6:
+    if state is NodeState.READY and had_engine_error:
         registered = replace(registered, engine_returned_at=now)
     if node.description is None:
         registered = _with_former_labels(tx, registered, description.hostname)
@@ -109,6 +114,17 @@ def register(tx: Transaction, node_id: str, description: NodeDescription, machin
         # After a reboot, a filesystem may not be mounted. So tasks wait for the node's next report about paths.
         registered = replace(registered, volumes=replace(node.volumes, paths=()))
     _update(tx, node, registered)
+
+
+def has_other_version(description: NodeDescription) -> bool:
+    return description.level != LEVEL
+
+
+def as_upgraded(node: Node) -> Node:
+    """Return the node without the mark of another version, unless it has such a version again."""
+    if node.description is None or has_other_version(node.description):
+        return node
+    return replace(node, other_version_since=0)
 
 
 def nat_address(source: str, description: NodeDescription) -> str:
@@ -175,14 +191,14 @@ def set_state(
     """Set the node's state if the reason for this state still applies. `holds` checks the reason."""
     node = tx.node(node_id)
     if node is not None and holds(node_id):
-        _update(tx, node, replace(node, status=_next_status(tx, node.status, state, message, now)))
+        _update(tx, node, replace(node, status=_next_status(node.status, state, message, now)))
 
 
-def _next_status(view: View, status: NodeStatus, state: NodeState, message: str, now: int) -> NodeStatus:
+def _next_status(status: NodeStatus, state: NodeState, message: str, now: int) -> NodeStatus:
     """Return the status with the new state. When a node goes down, its tasks begin to wait for it."""
     if state is status.state:
         return replace(status, message=message)
-    if state is NodeState.DOWN and level_of(view) >= LEVEL_0_5:
+    if state is NodeState.DOWN:
         return NodeStatus(state, message, status.addr, down_since=now, silence=Silence.SHORT)
     return NodeStatus(state, message, status.addr, probation_end=status.probation_end)
 

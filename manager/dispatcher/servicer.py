@@ -50,7 +50,8 @@ class DispatcherServicer(dispatcher_pb2_grpc.DispatcherServicer):
         reading = anext(requests, None) if second is None or second.done() else second
         reader = asyncio.create_task(_read(term, session, reading, requests))
         del first, second, reading, description  # free their memory, because a session can last for months
-        self._logs.session_opened(session)
+        if self._dispatcher.sessions.get(session.node_id) is session:
+            self._logs.session_opened(session)
         try:
             async for message in session.messages():
                 yield message

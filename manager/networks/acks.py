@@ -14,7 +14,7 @@ from core.logs import logger
 from core.model import Task
 from manager.dispatcher.feed import Term, Timer
 from manager.rules.clients import drain_timeout_of
-from manager.rules.nodes import is_lost, is_silent
+from manager.rules.nodes import applies_changes, is_silent
 from manager.state.store import Commit
 
 GRACE = 20 * MILLISECOND
@@ -173,7 +173,7 @@ class StopTimer(AckTimer):
         super().__init__(term, GRACE, STOP_LIMIT)
         self._store = term.store
         self._sessions = term.sessions
-        self._absent = {node.id for node in term.store.nodes() if is_silent(node)}
+        self._absent = {node.id for node in term.store.nodes() if is_silent(node) and applies_changes(node)}
 
     @property
     def nodes(self) -> set[str]:
@@ -194,6 +194,6 @@ class StopTimer(AckTimer):
         return self.is_waiting(task.id) and drain_timeout_of(self._store, task) > 0
 
     def _check(self, node_id: str) -> None:
-        if is_lost(self._store.node(node_id)):
+        if not applies_changes(self._store.node(node_id)):
             self._absent.discard(node_id)
             super().node_left(node_id)

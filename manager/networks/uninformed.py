@@ -1,12 +1,13 @@
-"""Delays the start of tasks that would need a container on a silent node.
+"""Delays the start of tasks that would need a container on a silent node, or on one of another version.
 
 Otherwise a new task would take clients from tasks that work, and fail their requests.
 """
 
 from core.model import Task, TaskState
 from manager.dispatcher.feed import Term
-from manager.rules.last_servers import last_servers, may_need
-from manager.rules.nodes import is_lost, is_silent
+from manager.rules.conditions import serves
+from manager.rules.last_servers import last_servers, may_need, servers_on
+from manager.rules.nodes import is_lost, is_outdated, is_silent
 from manager.state.store import Commit
 
 
@@ -16,7 +17,7 @@ class UninformedNodes:
     def __init__(self, term: Term) -> None:
         self._store = term.store
         self._release = term.release
-        self._node_ids = {node.id for node in term.store.nodes() if is_silent(node)}
+        self._node_ids = {node.id for node in term.store.nodes() if is_silent(node) or is_outdated(node)}
         self._held: set[str] = set()
         """The ids of the tasks that wait."""
         self._servers: list[Task] | None = None
@@ -52,7 +53,20 @@ class UninformedNodes:
             return False
         if self._servers is None:
             self._servers = last_servers(self._store, self._node_ids)
-        return any(may_need(self._store, task, server) for server in self._servers)
+        if any(may_need(self._store, task, server) for server in self._servers):
+            return True
+        return self._may_need_outdated_node(task)
+
+    def _may_need_outdated_node(self, task: Task) -> bool:
+        """Return whether some of the task's connections would fail, while other tasks of its service work.
+
+        Unlike those on a silent node, all tasks on a node of another version keep their clients.
+        """
+        store = self._store
+        outdated = [node_id for node_id in self._node_ids if is_outdated(store.node(node_id))]
+        if not any(may_need(store, task, server) for server in servers_on(store, outdated)):
+            return False
+        return any(serves(store, other) for other in store.tasks_of_service(task.service_id))
 
     def _check_held_tasks(self) -> None:
         self._servers = None

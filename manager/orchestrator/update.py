@@ -40,6 +40,7 @@ from manager.rules.conditions import Condition, condition_of, serves
 from manager.rules.ingress_network import needs_route_address
 from manager.rules.members import quorum_of
 from manager.rules.nodes import is_usable, node_changed
+from manager.rules.outdated_nodes import OutdatedNodes
 from manager.rules.sidecars import is_sidecar, main_of, main_task_of, sidecars_of
 from manager.rules.tasks import (
     changes_readiness_check,
@@ -81,8 +82,10 @@ class UpdateSupervisor:
         self._rollouts: dict[str, Rollout] = {}
         self._changed: Worklist[str] = Worklist()
         """Services whose rollout may continue."""
+        self._outdated = OutdatedNodes()
 
     def start(self, tx: Transaction, now: int) -> int | None:
+        self._outdated = OutdatedNodes.of(tx)
         self._services.extend(service.id for service in tx.services())
         return now
 
@@ -182,7 +185,7 @@ class UpdateSupervisor:
 
     def _start_rollout(self, tx: Transaction, service_id: str, now: int) -> None:
         service = tx.service(service_id)
-        if service is None or service.spec.mode.is_job or service.trial is not None:
+        if service is None or service.spec.mode.is_job or service.trial is not None or self._outdated.hold_up(service):
             self._rollouts.pop(service_id, None)
             return
         if is_sidecar(service):

@@ -17,6 +17,7 @@ from manager.releases.watch.recoveries import Recoveries
 from manager.releases.watch.watches import Watches
 from manager.routing.traffic import Traffic
 from manager.rules.nodes import is_silent
+from manager.rules.outdated_nodes import OutdatedNodes
 from manager.rules.releases import (
     active_release,
     expiry_of,
@@ -59,9 +60,11 @@ class ReleaseSupervisor:
         self._with_handover: set[str] = set()
         """The stacks that have a passive service."""
         self._paused_until = 0
+        self._outdated = OutdatedNodes()
 
     def start(self, tx: Transaction, now: int) -> int | None:
         self._started_at = now
+        self._outdated = OutdatedNodes.of(tx)
         self._due = {release.stack: now for release in tx.all(Release)}
         if any(release.state in ACTIVE for release in tx.all(Release)):
             self._silences.note_disturbance(now)  # the previous leader's node may be cut off
@@ -105,16 +108,20 @@ class ReleaseSupervisor:
         expiry = expiry_of(tx, stack)
         if expiry is not None and not expiry.is_paused and now >= max(removal_time(tx, expiry), grace_end):
             remove_expired(tx, stack, expiry, self._leader.ids, now)
-        may_go_on = advance(tx, stack, self._leader, now, may_expire=now >= grace_end)
+        if not self._outdated.hold_up_stack(tx, stack):
+            self._advance(tx, stack, now, may_expire=now >= grace_end)
+        _tidy(tx, stack, now)
+        self._plan_next_check(tx, stack, now)
+        if (due := self._recoveries.check(tx, stack, now)) is not None:
+            self._due[stack] = min(due, self._due.get(stack, due))
+
+    def _advance(self, tx: Transaction, stack: str, now: int, may_expire: bool) -> None:
+        may_go_on = advance(tx, stack, self._leader, now, may_expire)
         if _mark_proved(tx, stack) or may_go_on:
             self._paused_until = now + MILLISECOND  # the next step gets a log entry of its own
             self._due[stack] = self._paused_until
         undo_failed_switches(tx, stack, now)
         end_handovers(tx, stack)
-        _tidy(tx, stack, now)
-        self._plan_next_check(tx, stack, now)
-        if (due := self._recoveries.check(tx, stack, now)) is not None:
-            self._due[stack] = min(due, self._due.get(stack, due))
 
     def _plan_next_check(self, tx: Transaction, stack: str, now: int) -> None:
         services = services_of(tx, stack).values()

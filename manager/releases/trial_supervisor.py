@@ -13,6 +13,7 @@ from manager.releases.canary import OPENING_TIME, Observed, advance_canary
 from manager.releases.switch.steps import advance_switch, has_passed, report_failure, reported_failure
 from manager.routing.traffic import Traffic
 from manager.rules.images import last_fetch
+from manager.rules.outdated_nodes import OutdatedNodes
 from manager.rules.releases import is_timed_by_release, services_of
 from manager.rules.sidecars import tasks_beside
 from manager.rules.tasks import ended_by_itself, is_wanted, was_rejected_by_manager
@@ -38,8 +39,10 @@ class TrialSupervisor:
         self._services: Worklist[str] = Worklist()
         self._timers: Timers[str] = Timers()
         self._observed: dict[str, Observed] = {}
+        self._outdated = OutdatedNodes()
 
     def start(self, tx: Transaction, now: int) -> int | None:
+        self._outdated = OutdatedNodes.of(tx)
         self._services.extend(service.id for service in tx.services() if service.trial)
         return now
 
@@ -62,7 +65,7 @@ class TrialSupervisor:
 
     def _process(self, tx: Transaction, service_id: str, limit: int, now: int) -> None:
         service = tx.service(service_id)
-        if service is None or service.trial is None:
+        if service is None or service.trial is None or self._outdated.hold_up(service):
             self._observed.pop(service_id, None)
             return
         wanted = filter(is_wanted, tx.tasks_of_service(service_id))

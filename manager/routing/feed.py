@@ -13,7 +13,7 @@ from manager.dispatcher.nodes import DIGEST, MAX_TEXT
 from manager.routing.router_state import NodeRouter, RouterTable
 from manager.rules.conditions import RUNS, condition_of
 from manager.rules.ingress_network import route_address
-from manager.rules.nodes import is_lost
+from manager.rules.nodes import applies_changes, is_outdated
 from manager.rules.tasks import counts_as_running, is_dead, is_wanted
 from manager.state.store import Commit, EventKind
 from proto import dispatcher_pb2 as pb
@@ -116,12 +116,14 @@ class RouterFeed(Feed):
         self.term.update_node(node_id, "route errors", lambda _, node: _with_errors(node, errors))
 
     def _serves(self, node_id: str) -> bool:
+        if is_outdated(self._store.node(node_id)):
+            return False
         tasks = filter(None, map(self._store.task, self._table.routers[node_id]))
         return any(condition_of(self._store, task) in RUNS for task in tasks)
 
     def _is_up(self, node_id: str) -> bool:
         """Return true for a silent node too, because its router may still send requests."""
-        return not is_lost(self._store.node(node_id))
+        return applies_changes(self._store.node(node_id))
 
     def _drain(self, task_ids: Iterable[str]) -> None:
         for task_id in task_ids:

@@ -18,7 +18,12 @@ from manager.state.store import View
 
 
 def last_servers(view: View, node_ids: Collection[str]) -> list[Task]:
-    """Return a task of each service that may accept connections, and runs only on these nodes.
+    """Return those of `servers_on` whose service runs only on these nodes."""
+    return [task for task in servers_on(view, node_ids) if not _runs_elsewhere(view, task, node_ids)]
+
+
+def servers_on(view: View, node_ids: Collection[str]) -> list[Task]:
+    """Return a task of each service that may accept connections on these nodes.
 
     During a switch, only the version that has the clients counts.
     """
@@ -27,7 +32,7 @@ def last_servers(view: View, node_ids: Collection[str]) -> list[Task]:
         for task in view.tasks_of_node(node_id):
             if _may_listen(task) and has_active_version(view.service(task.service_id), task):
                 found.setdefault(task.service_id, task)
-    return [task for task in found.values() if not _runs_elsewhere(view, task, node_ids)]
+    return list(found.values())
 
 
 def may_need(view: View, task: Task, server: Task) -> bool:

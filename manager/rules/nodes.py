@@ -7,6 +7,8 @@ from manager.state.store import Event, EventKind, View
 
 KEPT_RETURNS = 3
 """The length of `Node.returned_at`. With so many returns in an hour, a node counts as often silent."""
+OTHER_VERSION = "it runs another version of pyswarm than the leader"
+"""The message of a node that has returned with such a version after it was lost, and so stays down."""
 
 
 def hostname_of(node: Node) -> str:
@@ -43,6 +45,16 @@ def is_lost(node: Node | None) -> bool:
     return node is None or (node.status.state is NodeState.DOWN and not is_silent(node))
 
 
+def is_outdated(node: Node | None) -> bool:
+    """Return whether the node may still serve clients, but gets no changes because it has another version."""
+    return node is not None and node.other_version_since > 0 and not is_lost(node)
+
+
+def applies_changes(node: Node | None) -> bool:
+    """Return whether the node will apply and confirm a change of ports, networks or routes, if it still runs."""
+    return not is_lost(node) and not is_outdated(node)
+
+
 def end_of_silence(view: View, node: Node, silence: Silence) -> int:
     """Return the time (ns) at which this kind of wait for a node that is down ends.
 
@@ -63,7 +75,9 @@ def _length_of(view: View, silence: Silence) -> int:
 
 def is_usable(node: Node | None) -> bool:
     """Return whether the node accepts new tasks."""
-    return node is not None and node.status.state is NodeState.READY and node.spec.availability is Availability.ACTIVE
+    if node is None or is_outdated(node):
+        return False
+    return node.status.state is NodeState.READY and node.spec.availability is Availability.ACTIVE
 
 
 def node_changed(event: Event) -> bool:
@@ -78,6 +92,7 @@ def node_changed(event: Event) -> bool:
         or (node.status.state, node.status.addr) != (old.status.state, old.status.addr)
         or node.status.silence is not old.status.silence
         or node.status.probation_end != old.status.probation_end
+        or node.other_version_since != old.other_version_since
     )
 
 
@@ -90,4 +105,6 @@ def remedy_while_down(node: Node) -> str:
     """Return what to do about a node that is not ready."""
     if reports_engine_error(node):
         return "see `pyswarm info` and `systemctl status pyswarm docker` there"
+    if node.status.message == OTHER_VERSION:
+        return "run `pyswarm node upgrade`"
     return "start or reconnect it"

@@ -6,15 +6,14 @@ from typing import NamedTuple
 
 from core.host_addresses import PortHolders
 from core.model import (
-    Availability,
     GenericResource,
     Node,
     NodeDescription,
-    NodeState,
     Resources,
 )
 from core.settings.engine_needs import is_native
 from core.settings.run_options import CDI_LIST, device_of
+from manager.rules.nodes import is_usable
 from manager.rules.platforms import platform_of
 from manager.scheduler.requirements import Requirements, units
 
@@ -92,7 +91,7 @@ class NodeInfo:
 
     def update(self, node: Node) -> None:
         self.node = node
-        self.usable = node.status.state is NodeState.READY and node.spec.availability is Availability.ACTIVE
+        self.usable = is_usable(node)
         description = node.description or _UNDESCRIBED
         self.is_native = is_native(description)
         self.engine_features = frozenset(description.engine_features)

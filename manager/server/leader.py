@@ -7,9 +7,11 @@ from functools import partial
 from core.clock import SECOND, Clock
 from core.errors import PyswarmError
 from core.logs import logger
+from core.model import Node
+from manager.rules.nodes import is_outdated
 from manager.state.controller_runner import Controller, ControllerRunner
 from manager.state.replicator import Replicator
-from manager.state.store import Commit, Event, Store, Transaction
+from manager.state.store import Commit, Event, EventKind, Store, Transaction
 
 _SHORTEST_PAUSE = 0.1
 _LONGEST_PAUSE = 5.0
@@ -67,7 +69,7 @@ class LeaderLoop:
             unwatch()
 
     async def _lead(self) -> None:
-        """Run turns until one fails, a snapshot replaces the store, or the cluster's time steps."""
+        """Run turns until one fails, a snapshot replaces the store, the time steps, or the outdated nodes change."""
         self._events.clear()
         self._is_outdated = self._entry_seen = False
         runner = ControllerRunner(self._controllers())
@@ -97,9 +99,19 @@ class LeaderLoop:
             pass
 
     def _take(self, commit: Commit) -> None:
-        self._is_outdated = self._is_outdated or commit.restored or commit.step != 0
+        self._is_outdated = self._is_outdated or commit.restored or commit.step != 0 or _changes_versions(commit)
         if self._entry_seen:
             self._entry_seen = False
             return
         self._events.extend(commit.events)
         self._wake.set()
+
+
+def _changes_versions(commit: Commit) -> bool:
+    """Return whether a node has begun or ceased to hold up changes (see manager.rules.outdated_nodes)."""
+    for kind, node, old in commit.events:
+        if isinstance(node, Node) and isinstance(old, Node):
+            remains_outdated = kind is not EventKind.DELETE and is_outdated(node)
+            if remains_outdated != is_outdated(old):
+                return True
+    return False

@@ -25,6 +25,7 @@ from manager.rules.bindings import must_be_replaced, stays_with_data
 from manager.rules.clients import is_switching
 from manager.rules.conditions import MAY_SERVE, RUNS, Condition, condition_of, group_serves, serves
 from manager.rules.nodes import hostname_of, may_return_soon, must_leave
+from manager.rules.outdated_nodes import OutdatedNodes
 from manager.rules.releases import is_being_released, pending_backups, safe_release_of, services_of
 from manager.rules.sidecars import tasks_beside
 from manager.rules.tasks import (
@@ -128,6 +129,12 @@ def running_release(stop: Stop) -> Wait | None:
     if is_dirty(view, task, service_for(service, task)) and not any(map(is_unplaceable, _successors(stop))):
         return Wait(Awaited.RELEASE, f"the update of task {label_of(view, task)} has not ended")
     return None
+
+
+def outdated_node(stop: Stop) -> Wait | None:
+    """Keep a task that a node of another version runs or uses. That node would not learn of the successor."""
+    outdated = OutdatedNodes.of(stop.view)
+    return Wait(Awaited.NODE, outdated.awaited_upgrade) if outdated.hold_up(stop.service) else None
 
 
 def node_for_restart(stop: Stop) -> Wait | None:

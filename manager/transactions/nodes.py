@@ -18,7 +18,7 @@ def with_manager_status(node: Node, member: Member | None) -> Node:
     if member is None:
         return replace(node, manager=None) if node.manager is not None else node
     reachability = Reachability.REACHABLE if member.reachable else Reachability.UNREACHABLE
-    return replace(node, manager=ManagerStatus(member.addr, member.leader, reachability))
+    return replace(node, manager=ManagerStatus(member.addr, member.leader, reachability, member.has_other_version))
 
 
 def update_node(

@@ -9,6 +9,7 @@ import grpc
 from core import codec
 from core.clock import SECOND
 from core.errors import DeadlineExceeded, FailedPrecondition, Unavailable
+from core.levels import LEVEL
 from core.logs import logger
 from core.model import (
     Config,
@@ -34,7 +35,7 @@ log = logger("worker.session")
 class Handler(Protocol):
     """The `on_` methods must not block the event loop."""
 
-    def on_welcome(self, term: int) -> None: ...
+    def on_welcome(self, term: int, has_other_version: bool) -> None: ...
     def on_info(self, info: pb.SessionInfo, timing: AgentTiming) -> None: ...
     def on_secrets_and_configs(
         self, complete: bool, items: list[SecretOrConfig], removed: list[SecretOrConfigKey]
@@ -87,6 +88,7 @@ class Session:
         self._ended = False
         self._end_timer: asyncio.TimerHandle | None = None
         self._logs: LogPublisher | None = None
+        self._has_other_version = False
         self._wake = asyncio.Event()
         self._heartbeat_due = False
         self._timing = timing
@@ -165,15 +167,19 @@ class Session:
     def _welcome(self, message: pb.DispatcherMessage) -> None:
         if message.WhichOneof("body") != "welcome":
             raise FailedPrecondition("the manager did not accept the session in its first message")
-        self._logs = LogPublisher(self._dispatcher, message.welcome.session_id, self._handler.controller)
-        self._receivers = {key: item for each in self._followers for key, item in each.open(self._outbox).items()}
-        self._handler.on_welcome(message.welcome.term)
+        self._has_other_version = message.welcome.format != LEVEL
+        if not self._has_other_version:
+            self._logs = LogPublisher(self._dispatcher, message.welcome.session_id, self._handler.controller)
+            self._receivers = {key: item for each in self._followers for key, item in each.open(self._outbox).items()}
+        self._handler.on_welcome(message.welcome.term, self._has_other_version)
         self._handle_info(message.welcome.info)
 
     def _handle(self, message: pb.DispatcherMessage) -> None:
         match message.WhichOneof("body"):
             case "info":
                 self._handle_info(message.info)
+            case _ if self._has_other_version:
+                pass  # the other messages may mean something else there, so the node keeps what it has
             case "assignments":
                 self._assign(message.assignments)
             case "status_ack":

@@ -42,8 +42,8 @@ class Standbys:
         first_check: float = 1.0,
     ) -> None:
         self.term = 0
-        """The Raft term of the newest leader that has accepted this node. 0 for an older version of pyswarm, which
-        would mistake a standby session for a normal one."""
+        """The Raft term of the newest leader that has accepted this node. 0 if it has another version of pyswarm: only
+        managers of this version get standby sessions."""
         self._connect = connect
         self._registration = registration
         self._on_leader = on_leader

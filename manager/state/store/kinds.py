@@ -177,7 +177,12 @@ _ALL: tuple[StoredKind[Any], ...] = (
     StoredKind(
         Node,
         "node",
-        indexes={"volume": _volumes_of_node, "tunnel": _keys_and_addresses, "unnamed": _with_unnamed_data},
+        indexes={
+            "volume": _volumes_of_node,
+            "tunnel": _keys_and_addresses,
+            "unnamed": _with_unnamed_data,
+            "version": lambda node: ["other"] if node.other_version_since else [],
+        },
         shown_name=lambda node: node.spec.name or (node.description.hostname if node.description else ""),
         watched=_without_volumes,
     ),

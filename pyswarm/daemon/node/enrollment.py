@@ -27,6 +27,7 @@ from core.errors import (
 )
 from core.host_port import HostPort, parse_host_port
 from core.late_imports import import_late
+from core.levels import LEVEL
 from core.logs import logger
 from core.model import Availability
 from core.ports import JOINING_OFFSET
@@ -62,6 +63,10 @@ class _Busy(Unavailable):
             f"{_describe_address(address)} gets too many requests: try again, and join fewer nodes at the same time "
             "through one address"
         )
+
+
+class OtherVersion(FailedPrecondition):
+    """The manager runs another version of pyswarm than this node."""
 
 
 async def join(
@@ -142,6 +147,7 @@ async def _join_at(
             root = response.cert
             _check_root(address, root, parsed)
             await check_certificate_chain(address, root)
+            _check_version(address, response)
             check_port(response.data_path_port)
             credentials = await _request_certificate(address, root, request, unavailable, timeout_factor)
     except TimeoutError:
@@ -153,6 +159,15 @@ async def _join_at(
         ) from None
     _check_issued(credentials, clock.now())
     return credentials
+
+
+def _check_version(address: str, response: pb.GetRootCAResponse) -> None:
+    if response.format != LEVEL:
+        relation = "an earlier" if response.format < LEVEL else "a later"
+        raise OtherVersion(
+            f"{_describe_address(address)} runs {relation} version of pyswarm than this node, and a cluster has only "
+            "one: upgrade the older of the two (see `pyswarm node upgrade`), and join again"
+        )
 
 
 def _check_issued(credentials: Credentials, now: int) -> None:
@@ -175,14 +190,13 @@ async def _repeat(call: Callable[[], Awaitable[T]], kind: type[Unavailable], err
         await asyncio.sleep(_RETRY)
 
 
-async def clock_difference(manager: str, clock: Clock) -> int | None:
+async def clock_difference(manager: str, clock: Clock) -> int:
     """Return how many nanoseconds the clock of `manager` (host:port) is ahead of `clock`.
 
-    Return 0 if the manager's time is between the start and the end of the request. Return None if the manager runs
-    an earlier version of pyswarm, which does not send the time.
+    Return 0 if the manager's time is between the start and the end of the request.
 
     Raises the errors of `join`, among them FailedPrecondition if this clock is outside the validity of the manager's
-    certificate.
+    certificate, and OtherVersion.
     """
     before = clock.now()
     try:
@@ -190,8 +204,7 @@ async def clock_difference(manager: str, clock: Clock) -> int | None:
             response = await _get_root(bootstrap_address(manager), clock, [])
     except TimeoutError:
         raise DeadlineExceeded(f"{manager} did not answer within {TIMEOUT:g} s") from None
-    if not response.now:
-        return None
+    _check_version(bootstrap_address(manager), response)
     return response.now - min(max(response.now, before), clock.now())
 
 

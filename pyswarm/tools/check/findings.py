@@ -253,10 +253,8 @@ def unwritable_finding(folder: str, reason: str) -> Finding:
     return Finding("disk", Status.ERROR, f"cannot write a file in {folder} ({reason}): {advice}")
 
 
-def clock_finding(host: str, difference: int | None) -> Finding:
-    """Judge this machine's clock. The clock of `host` is `difference` nanoseconds ahead; None means unknown."""
-    if difference is None:
-        return Finding("clock", Status.UNKNOWN, f"the clocks cannot be compared: update pyswarm on {host}")
+def clock_finding(host: str, difference: int) -> Finding:
+    """Judge this machine's clock. The clock of `host` is `difference` nanoseconds ahead."""
     if abs(difference) < _CLOCK_WARNING:
         return Finding("clock", Status.OK, f"differs from the clock of {host} by less than 5 s")
     status = Status.ERROR if abs(difference) >= _CLOCK_ERROR else Status.WARNING

@@ -10,7 +10,7 @@ from core.clock import WallClock
 from core.errors import FailedPrecondition, InvalidArgument, PyswarmError
 from core.host_port import HostPort
 from pyswarm.daemon.node.addresses import source_address
-from pyswarm.daemon.node.enrollment import clock_difference
+from pyswarm.daemon.node.enrollment import OtherVersion, clock_difference
 from pyswarm.tools.check.findings import (
     RELAY,
     Finding,
@@ -58,6 +58,8 @@ async def peer_findings(peer: HostPort, data_path: Port) -> AsyncIterator[Findin
 async def _clock(peer: HostPort) -> Finding:
     try:
         return clock_finding(peer.host, await clock_difference(str(peer), WallClock()))
+    except OtherVersion as error:
+        return Finding("version", Status.ERROR, error.message)
     except FailedPrecondition as error:
         return Finding("clock", Status.ERROR, f"{error.message}, for example with `timedatectl set-ntp true`")
     except PyswarmError as error:

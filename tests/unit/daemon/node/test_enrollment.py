@@ -24,6 +24,7 @@ from core.errors import (
     ResourceExhausted,
     Unavailable,
 )
+from core.levels import LEVEL
 from core.model import Availability, Role
 from core.transport.rpc import abort
 from identity.access import Context
@@ -49,6 +50,7 @@ class FakeBootstrap(BootstrapServicer):
         self.issuer = issuer
         self.root = issuer.root
         self.now = 0
+        self.format = LEVEL
         self.answered_root = issuer.root
         self.failures: list[PyswarmError] = []
         self.root_failures: list[PyswarmError] = []
@@ -57,7 +59,7 @@ class FakeBootstrap(BootstrapServicer):
     async def GetRootCA(self, request: pb.GetRootCARequest, context: Context) -> pb.GetRootCAResponse:
         if self.root_failures:
             await abort(context, self.root_failures.pop(0))
-        return pb.GetRootCAResponse(cert=self.root, now=self.now)
+        return pb.GetRootCAResponse(cert=self.root, now=self.now, format=self.format)
 
     async def IssueCertificate(
         self, request: pb.IssueCertificateRequest, context: Context
@@ -374,11 +376,21 @@ async def test_join_fails_if_the_leader_signs_a_certificate_that_has_expired_alr
             await try_join(new_token(issuer.root), address)
 
 
+@pytest.mark.parametrize(("stated", "relation"), [(0, "an earlier"), (LEVEL + 1, "a later")])
+async def test_manager_of_another_version_gets_no_token(stated: int, relation: str) -> None:
+    issuer = Issuer()
+    bootstrap = FakeBootstrap(issuer)
+    bootstrap.format = stated
+    async with serving(bootstrap, issuer.credentials(role=Role.MANAGER)) as address:
+        with pytest.raises(FailedPrecondition, match=f"runs {relation} version of pyswarm"):
+            await try_join(new_token(issuer.root), address)
+    assert not bootstrap.requests
+
+
 async def test_clock_is_compared_with_the_managers_clock() -> None:
     issuer = Issuer()
     bootstrap, clock = FakeBootstrap(issuer), ManualClock(time.time_ns())
     async with serving(bootstrap, issuer.credentials(role=Role.MANAGER)) as address:
-        assert await clock_difference(address, clock) is None  # earlier versions of the manager do not send their time
         for difference in (0, 90 * SECOND, -90 * SECOND):
             bootstrap.now = clock.now() + difference
             assert await clock_difference(address, clock) == difference

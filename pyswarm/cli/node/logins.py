@@ -4,13 +4,17 @@ from collections.abc import Sequence
 from contextlib import ExitStack, closing
 
 from core.errors import FailedPrecondition, PyswarmError
+from core.host_port import parse_host_port
 from pyswarm.cli.cluster.hosts import ask_password
 from pyswarm.cli.output.printing import print_text
 from pyswarm.client.connection import Client
 from pyswarm.client.contexts import Contexts
+from pyswarm.client.errors import ApiError
 from pyswarm.client.hosts.node_host import NodeHost
 from pyswarm.client.ssh.address import SshAddress
 from pyswarm.common import api
+
+_MANAGERS = {"filters": {"role": ["manager"]}}
 
 
 def hostname(node: api.Node) -> str:
@@ -21,11 +25,41 @@ class Logins:
     """The logins stay open until `stack` ends. Each address that leads to a node is remembered for later commands."""
 
     def __init__(self, client: Client, stack: ExitStack) -> None:
+        self._client = client
         self._stack = stack
         self._contexts = Contexts()
         self._managers = client.remote_addresses
         self._user = self._managers[0].user if self._managers else "root"
         self._hosts: dict[SshAddress, tuple[NodeHost, str]] = {}
+
+    def working_manager(self) -> Client:
+        """Return the client, or else one for another manager. Under an upgraded leader, an older one lists no nodes.
+
+        Raises the first error if no manager works.
+        """
+        try:
+            self._client.get("/nodes", _MANAGERS)
+        except ApiError as error:
+            swarm = self._client.get("/info")["Swarm"]
+            others = swarm.get("RemoteManagers") or []
+            is_manager = any(peer["NodeID"] == swarm.get("NodeID") for peer in others)
+            found = next(filter(None, map(self._client_of, others if is_manager else ())), None)
+            if found is None:
+                raise error from None
+            self._client = found
+        return self._client
+
+    def _client_of(self, manager: api.Peer) -> Client | None:
+        """Return a client for the manager through SSH, or None if it does not work."""
+        advertised = SshAddress(parse_host_port(manager["Addr"]).host, self._user)
+        address = self._contexts.login_of(manager["NodeID"]) or advertised
+        client = self._stack.enter_context(closing(Client(str(address))))
+        client.accept_older_daemon()
+        try:
+            client.get("/nodes", _MANAGERS)
+        except PyswarmError:
+            return None
+        return client
 
     def node_at(self, address: SshAddress, nodes: Sequence[api.Node]) -> api.Node:
         """Raises FailedPrecondition if the host is none of `nodes`."""

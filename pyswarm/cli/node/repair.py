@@ -34,7 +34,8 @@ def repair(login: str, package: Path | None) -> None:
             content = package_for(host.shell, contents)
             check_upgradable(host.shell, content, version)
             print_text(f"{address.host}: installing pyswarm {version}", err=True)
-            host.upgrade(content)
+            host.install(content)
+            host.restart()
             advice = f"see `{address.ssh_command} journalctl -u pyswarm`"
             wait_until(f"{address.host}: the daemon does not respond", lambda: "" if host.version() else advice)
             print_text(f"{address.host} runs pyswarm {version}.")

@@ -115,11 +115,19 @@ _REQUIRE_VERSION = """
 given=$(dpkg-deb -f pyswarm.deb Version | sed 's/~/./; s/+.*//')
 test "$given" = "$1" || fail "the package has version $given, but this command has $1: use the same version of both"
 """
-_MAIN_PID = """
-main_pid() { systemctl show --value -p MainPID pyswarm.service; }
-before=$(main_pid)
+_TRY_FILES = f"""
+pip="/opt/pyswarm/bin/pip --no-cache-dir --disable-pip-version-check"
+cat >"$1"
+$pip --version >/dev/null 2>&1 || exit 0 # the installation brings pip, or repairs it
+advice="The host needs PyPI for the upgrade; otherwise, give a Debian package with --package."
+step /usr/bin/python3 -m zipfile -e "$1" files
+step $pip install --dry-run -c files/*.dist-info/{LOCK} "./$1"
 """
-_RESTART = "step systemctl restart pyswarm.service\n"
+_WITHOUT_RESTART = "export PYSWARM_NO_RESTART=1\n"  # for scripts/debian/postinst
+_RESTART = """
+advice="The daemon cannot be restarted."
+step systemctl restart pyswarm.service
+"""
 
 
 def read_package(file: Path) -> bytes:
@@ -165,19 +173,24 @@ def install(shell: RootShell, facts: Facts, package: bytes | None, executor: str
 
 
 def upgrade(shell: RootShell, facts: Facts, package: bytes | None) -> None:
-    """Install `package`, or else this client's own files, over an earlier version, and restart the daemon."""
+    """Install `package`, or else this client's own files, over an earlier version. Do not restart the daemon."""
     _run(shell, _SYSTEM_PACKAGES, *system_packages(replace(facts, has=facts.has - {"pyswarm"}), package is not None))
     if package is None:
         name, content = own_wheel()
-        _run(shell, _FILES + _RESTART, name, "again", input=content)
+        _run(shell, _FILES, name, "again", input=content)
     else:
-        _run(
-            shell, _RECEIVE_PACKAGE + _MAIN_PID + _PACKAGE + f"test $(main_pid) != $before || {_RESTART}", input=package
-        )
+        _run(shell, _RECEIVE_PACKAGE + _WITHOUT_RESTART + _PACKAGE, input=package)
+
+
+def restart(shell: RootShell) -> None:
+    _run(shell, _RESTART)
 
 
 def check_upgradable(shell: RootShell, package: bytes | None, version: str) -> None:
-    """Raise PyswarmError if pyswarm was installed by other means or is newer, or if `package` lacks `version`."""
+    """Raise PyswarmError if pyswarm was installed by other means or is newer, or if `package` lacks `version`.
+
+    Without a package, also raise it if the host cannot get the libraries.
+    """
     _run(shell, _REQUIRE_LAYOUT)
     for installed in re.findall(r"pyswarm_orchestrator-(\d\S*)\.dist-info", shell.output("sh", "-c", _LIST_VERSIONS)):
         if order_of(installed) > order_of(version):
@@ -187,6 +200,9 @@ def check_upgradable(shell: RootShell, package: bytes | None, version: str) -> N
             )
     if package is not None:
         _run(shell, _RECEIVE_PACKAGE + _REQUIRE_VERSION, version, input=package[:_CONTROL_BYTES])
+    else:
+        name, content = own_wheel()
+        _run(shell, _TRY_FILES, name, input=content)
 
 
 def require_package(shell: RootShell, package: bytes | None) -> None:

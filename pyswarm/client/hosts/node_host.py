@@ -38,8 +38,12 @@ class NodeHost:
             ((item["Server"] or {}).get("Version", "") for item in map(json.loads, self.shell.objects("version"))), ""
         )
 
-    def upgrade(self, package: bytes | None) -> None:
+    def install(self, package: bytes | None) -> None:
+        """Install over the present version. The daemon keeps running until `restart`."""
         install.upgrade(self.shell, parse_facts(self.shell.output("sh", "-c", SURVEY)), package)
+
+    def restart(self) -> None:
+        install.restart(self.shell)
 
     def reboot(self) -> None:
         """Return when SSH reaches the new system."""

@@ -4,6 +4,7 @@ import base64
 import hashlib
 import io
 import zipfile
+from functools import cache
 from importlib.metadata import distribution
 from pathlib import Path
 
@@ -16,6 +17,7 @@ LOCK = "extra_metadata/requirements.lock"
 _TAG = "py3-none-any"
 
 
+@cache
 def own_wheel() -> tuple[str, bytes]:
     """Return the wheel's file name and content. Raises FailedPrecondition if the installation is incomplete."""
     installed = distribution("pyswarm-orchestrator")

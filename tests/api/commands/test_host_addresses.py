@@ -98,7 +98,7 @@ async def test_ports_conflict_only_on_overlapping_addresses(
     assert refusal in result.stderr
 
 
-async def test_user_is_warned_of_unknown_addresses(pyswarm: PyswarmCli):
+async def test_user_is_warned_of_unknown_addresses(pyswarm: PyswarmCli, cluster: MemoryCluster):
     assert (await pyswarm(*create("local", "127.0.0.1:80:80"))).stderr == ""
     warnings = (await pyswarm(*create("db", "192.0.2.77:80:80"))).stderr
     assert "no node advertises 192.0.2.77" in warnings

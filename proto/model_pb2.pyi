@@ -2846,7 +2846,6 @@ class ContainerStatus(_message.Message):
     IMAGE_VOLUMES_FIELD_NUMBER: _builtins.int
     KILLED_AFTER_FIELD_NUMBER: _builtins.int
     HIDDEN_FILES_FIELD_NUMBER: _builtins.int
-    HAD_CLIENTS_FIELD_NUMBER: _builtins.int
     WAS_INTERRUPTED_FIELD_NUMBER: _builtins.int
     STOP_SIGNAL_FIELD_NUMBER: _builtins.int
     HAS_OWN_INIT_FIELD_NUMBER: _builtins.int
@@ -2856,7 +2855,6 @@ class ContainerStatus(_message.Message):
     exit_code: _builtins.int
     address: _builtins.str
     killed_after: _builtins.int
-    had_clients: _builtins.bool
     was_interrupted: _builtins.bool
     stop_signal: _builtins.str
     has_own_init: _builtins.bool
@@ -2875,7 +2873,6 @@ class ContainerStatus(_message.Message):
         image_volumes: _abc.Iterable[_builtins.str] | None = ...,
         killed_after: _builtins.int = ...,
         hidden_files: _abc.Iterable[Global___HiddenFiles] | None = ...,
-        had_clients: _builtins.bool = ...,
         was_interrupted: _builtins.bool = ...,
         stop_signal: _builtins.str = ...,
         has_own_init: _builtins.bool = ...,
@@ -2883,7 +2880,7 @@ class ContainerStatus(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "container_id", b"container_id", "exit_code", b"exit_code", "had_clients", b"had_clients", "handles_stop", b"handles_stop", "has_own_init", b"has_own_init", "hidden_files", b"hidden_files", "image_volumes", b"image_volumes", "killed_after", b"killed_after", "pid", b"pid", "stop_signal", b"stop_signal", "was_interrupted", b"was_interrupted"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "container_id", b"container_id", "exit_code", b"exit_code", "handles_stop", b"handles_stop", "has_own_init", b"has_own_init", "hidden_files", b"hidden_files", "image_volumes", b"image_volumes", "killed_after", b"killed_after", "pid", b"pid", "stop_signal", b"stop_signal", "was_interrupted", b"was_interrupted"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

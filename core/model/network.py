@@ -11,7 +11,7 @@ from core.model.tunnels import Tunnel, TunnelReport
 DEVICE_PREFIX = "pvx"
 """The names of the VXLAN devices begin with this."""
 PROBES = "probe-responses"
-"""The network feature of a node whose kernel responds to probes. Versions before 0.7.0 have other probes."""
+"""The network feature of a node whose kernel responds to probes."""
 
 
 class DataPathState(StrEnum):

@@ -8,7 +8,7 @@ from core.model.requests import RouteSample
 from core.model.routes import Maintenance, Route
 
 HOLD_ERROR = "hold"
-"""The id of the `RouteError` of a router that cannot hold requests. Earlier managers store it, and show nothing."""
+"""The id of the `RouteError` of a router that cannot hold requests."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +67,6 @@ class RoutedService:
     """Maps the routes' `password` to htpasswd lines. A route without an entry accepts no one."""
     fallback: Fallback | None = None
     maintenance: Maintenance | None = None
-    """They ignore this too."""
     ends_streams: bool = False
     """Whether a task that leaves `servers` loses its endless streams."""
     avoids_outliers: bool = False

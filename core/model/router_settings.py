@@ -52,7 +52,7 @@ class RouterSpec:
     proxy_protocol_from: tuple[str, ...] = ()
     """The CIDRs of the load balancers, whose connections must begin with a header of the PROXY protocol."""
     skips_nodes: bool = False
-    """Whether those networks leave out the nodes. False for a list from version 0.6, which may mean a node."""
+    """Whether those networks leave out the nodes. A stored list without this may mean a node, so it stays."""
 
 
 @dataclass(frozen=True, slots=True)

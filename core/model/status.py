@@ -68,7 +68,7 @@ class Overload:
     """A resource of a node that is almost used up, and the service without a limit that has taken most of it."""
 
     resource: str = ""
-    """Shortage.MEMORY, Shortage.PIDS or CPU. A newer node can send other values."""
+    """Shortage.MEMORY, Shortage.PIDS or CPU."""
     service_id: str = ""
     """Empty if no such service has a large share."""
     used: int = 0
@@ -88,7 +88,7 @@ class NodeReport:
     """A problem that a node has found."""
 
     code: str = ""
-    """A ReportCode. A newer node can send other values."""
+    """A ReportCode."""
     message: str = ""
     """With advice."""
     ids: tuple[str, ...] = ()
@@ -134,13 +134,12 @@ class NodeDescription:
     encryption_problem: str = ""
     """Why the node lacks the network feature `wireguard`, with advice. It matters only for encrypted networks."""
     reports: tuple[NodeReport, ...] = ()
-    """The `network_problems` with their codes, recent repairs, full disks and hangs. Empty before version 0.4.0."""
+    """The `network_problems` with their codes, recent repairs, full disks and hangs."""
     shortages: tuple[str, ...] = ()
-    """Values of Shortage. Empty before version 0.5.0."""
+    """Values of Shortage."""
     overloads: tuple[Overload, ...] = ()
-    """Empty before version 0.5.0."""
     far_nodes: Mapping[str, int] = field(default_factory=dict)
-    """The round trips (ns) to those of the node's partners that are far away, by hostname. Empty before 0.7.0."""
+    """The round trips (ns) to those of the node's partners that are far away, by hostname."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,7 +149,7 @@ class NodeStatus:
     addr: str = ""
     """Without port."""
     down_since: int = 0
-    """When the node was marked as down; 0 in other states, and if an earlier version has marked it."""
+    """When the node was marked as down; 0 in other states."""
     silence: Silence = Silence.NONE
     relay_responds: bool = False
     """Whether the relay of a silent node responds, so that only its daemon is silent. See `may_extend_grace`."""
@@ -213,7 +212,7 @@ class UpdateStatus:
     is_for_sidecars: bool = False
     """Whether only sidecars have changed. An automatic rollback then keeps this service's spec."""
     details: UpdateDetails | None = None
-    """None in records from before feature level 8."""
+    """None if the status has no message."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -284,8 +283,6 @@ class ContainerStatus:
     killed_after: int = 0
     """The grace period (ns), if the container had not stopped by its end and was killed; else 0."""
     hidden_files: tuple[HiddenFiles, ...] = ()
-    had_clients: bool = False
-    """Whether clients still sent data on open connections when the task had to stop. Only 0.5.0 sets it."""
     was_interrupted: bool = False
     """Whether its engine, its host or a user has ended it."""
     stop_signal: str = ""
@@ -367,7 +364,7 @@ class TaskStatus:
     fetched_at: int = 0
     """When the node last reported that the task's images were arriving, by its clock. It stays after they have."""
     code: str = ""
-    """A StatusCode; empty for most statuses. A newer node can send other values."""
+    """A StatusCode; empty for most statuses."""
 
     @property
     def killed_after(self) -> int:

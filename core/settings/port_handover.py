@@ -9,10 +9,7 @@ TAKE_OVER = "take-over"
 """The kernel forwards these ports to the service's tasks, even while another program has bound them."""
 
 TAKEN_OVER = "the ports are being taken over from Docker Swarm"
-"""Each node reports this as an error of the service's ports once it has applied TAKE_OVER.
-
-Managers before version 0.7.0 compare the text, so it must not change.
-"""
+"""Each node reports this as an error of the service's ports once it has applied TAKE_OVER."""
 STILL_BOUND = f"{TAKEN_OVER}, and are still in use"
 """The report of a node whose relay cannot bind all these ports yet."""
 

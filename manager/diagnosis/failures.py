@@ -135,7 +135,7 @@ def _failed_in(tasks: Sequence[Task], now: int) -> _Failed | None:
         stored = [task for task in tasks[:-1] if task.status == streak.last]
         last = stored or [replace(newest, id="", node_id=streak.node_id, status=streak.last)]
         return _Failed(streak.count + len(own), streak.since, [*last, *own], newest)
-    # Managers below feature level 5 store no streaks.
+    # A task has no streak if its predecessor was stopped, as by a drain.
     recent = [task for task in tasks[:-1] if has_failed(task) and now - failed_at(task) < FAILURE_WINDOW]
     known = [*recent, *own]
     return _Failed(len(known), failed_at(known[0]), known, newest) if known else None

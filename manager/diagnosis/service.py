@@ -263,9 +263,8 @@ def _rolled_back(view: View, name: str, status: UpdateStatus, now: int) -> Itera
 
 
 def _failure(view: View, task: Task | None, cause: str) -> str:
-    """`task` is None if the failed task was deleted. `cause` is empty if an earlier version has paused the update."""
+    """`task` is None if the failed task was deleted."""
     place = f" on {host_of(view, task)}" if task is not None and task.node_id else ""
-    cause = cause or (task.status.err if task is not None else "")
     owner = f" of the sidecar {task.service_name}" if task is not None and task.main is not None else ""
     return f"a new task{owner} failed{place}" + (f": {cause}" if cause else "")
 

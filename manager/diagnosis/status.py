@@ -141,7 +141,7 @@ def status_of(view: View, service: Service, now: int) -> ServiceStatus:
         total,
         slots,
         of_service(view, service, now),
-        failure_message(view, service),
+        failure_message(service),
         awaited(service, now),
         _rejections_by_all(view, service, slots, now),
     )
@@ -244,7 +244,7 @@ def _why_ended(task: Task) -> str:
 def _rejections_by_all(view: View, service: Service, slots: Sequence[Slot], now: int) -> int:
     """The scheduler returns to a node that has rejected a task only if no other node is left.
 
-    Below feature level 7, streaks count no rejections, and the leader may leave a node only after MAX_FAILURES.
+    A streak counts only its last rejections in a row. After other failures, MAX_FAILURES make the leader leave a node.
     """
     tasks = [slot.task for slot in slots if slot.is_rejected]
     streaks = [task.failures for task in tasks if task.failures]

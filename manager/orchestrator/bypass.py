@@ -102,5 +102,4 @@ class Bypasses:
 
 
 def _is_down(node: Node | None) -> bool:
-    """Return false for a node that an earlier version has marked as down: its tasks get no clients in any case."""
-    return node is not None and node.status.state is NodeState.DOWN and node.status.down_since > 0
+    return node is not None and node.status.state is NodeState.DOWN

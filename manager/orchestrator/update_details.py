@@ -3,7 +3,6 @@
 from dataclasses import replace
 
 from core.model import Task, TaskState, UpdateDetails, UpdateFailure, UpdateState, UpdateStatus
-from manager.state.store.older_texts import details_in
 
 REQUESTED_ROLLBACK = "manually requested rollback"
 ROLLED_BACK = "rollback completed"
@@ -42,7 +41,7 @@ def with_note(failure: UpdateFailure, note: str) -> UpdateFailure:
 
 
 def details_of(status: UpdateStatus) -> UpdateDetails:
-    return status.details or details_in(status.message)
+    return status.details or UpdateDetails()
 
 
 def failure_of(status: UpdateStatus) -> tuple[str, str]:

@@ -153,15 +153,13 @@ def _author_of_rollback(service: Service) -> str:
     return "the cluster"
 
 
-def failure_message(view: View, service: Service) -> str:
+def failure_message(service: Service) -> str:
     """Return why the service's last update was paused or automatically rolled back; empty if it has not failed."""
     status = service.update_status or UpdateStatus()
     task_id, cause = failure_of(status)
     if not (task_id or cause or status.state in HALTED):
         return ""
-    message = details_of(status).summary
-    task = None if cause else view.task(task_id)  # a leader of an earlier version names only the task
-    return f"{message}: {task.status.err}" if task is not None and task.status.err else message
+    return details_of(status).summary
 
 
 def _missing_dependencies(view: View, spec: ServiceSpec) -> str:

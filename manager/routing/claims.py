@@ -1,7 +1,7 @@
 """Decides which routes the routers serve if services claim the same host name or the same route.
 
-The control API refuses such claims. But earlier versions have stored any label, and an automatic rollback restores a
-spec without checks.
+The control API refuses such claims. But stored labels can be unchecked, and an automatic rollback restores a spec
+without checks.
 """
 
 from bisect import insort

@@ -28,7 +28,7 @@ class SpecChange(NamedTuple):
 def with_route_ports(spec: ServiceSpec, former: ServiceSpec | None = None) -> ServiceSpec:
     """Return `spec` with a port in each route. Raises InvalidArgument for a malformed route.
 
-    Labels that `former` has too are not checked, because earlier versions have stored any label.
+    Labels that `former` has too are not checked, because a wrong stored label must not prevent updates.
     """
     if not route_fields(spec.labels):
         return spec

@@ -137,7 +137,7 @@ def awaits_image(view: View) -> bool:
 
 
 def name_conflict(view: View) -> str:
-    """Return an error if a user has created a service with the router's name, with an earlier version."""
+    """Return an error if a user's stored service has the router's name."""
     service = view.service_by_name(ROUTER_NAME)
     if service is None or is_router(service.spec.task):
         return ""

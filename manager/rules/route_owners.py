@@ -28,7 +28,7 @@ def new_routes(spec: ServiceSpec, former: ServiceSpec | None) -> list[Route]:
 def route_conflict(view: View, spec: ServiceSpec, former: ServiceSpec | None, with_stack: bool = False) -> str:
     """Return why the service cannot change from `former` to `spec`, or an empty string.
 
-    Only new routes count, so a conflict that an earlier version has stored prevents no update. `with_stack` means
+    Only new routes count, so a stored conflict prevents no update. `with_stack` means
     that the caller changes the other services of the stack too, so that their present routes do not count.
     """
     routes = new_routes(spec, former)

@@ -18,7 +18,11 @@ from typing import NamedTuple
 from core.levels import FIRST, LEVEL
 from core.model import Cluster
 from manager.state.store import Transaction, View
+from manager.state_migrations.codes import add_codes
 from manager.state_migrations.networks import add_ingress_network
+from manager.state_migrations.nodes import add_down_times
+from manager.state_migrations.targets import add_failed_repositories
+from manager.state_migrations.updates import add_update_details
 
 Step = Callable[[Transaction], None]
 
@@ -32,6 +36,11 @@ class Migration(NamedTuple):
 MIGRATIONS = (
     # This one must stay first: managers of 0.1.0 know no formats, but stop at a network.
     Migration(3, add_ingress_network),
+    # Versions up to 0.7.0 raised the format without these repairs, so a state of any earlier format may need them.
+    Migration(10, add_down_times),
+    Migration(10, add_codes),
+    Migration(10, add_update_details),
+    Migration(10, add_failed_repositories),
 )
 
 

@@ -76,8 +76,7 @@ def parts_to_check(view: View, target: BackupTarget) -> dict[str, str]:
     Downloads can cost money. So a retry skips the repositories that have passed, and only damaged ones are read whole.
     """
     names = repositories_on(view, target)
-    is_cause_unknown = target.check.failures and not target.failed_repositories  # before feature level 7
-    if target.check.run_id == REQUESTED or is_cause_unknown:
+    if target.check.run_id == REQUESTED:
         return dict.fromkeys(names, _WHOLE)
     if _is_retry(view, target):
         names = [name for name in names if name in target.failed_repositories]

@@ -83,7 +83,7 @@ class SidecarOrchestrator:
             if task.main is not None:
                 self._groups.add(task.main.id)
             else:
-                stop(tx, task, StopReason.REGROUPED, removes=True)  # an earlier version ignored the label
+                stop(tx, task, StopReason.REGROUPED, removes=True)  # it began while the label had no effect
         if (main := main_of(tx, service)) is not None:
             self._groups.extend(task.id for task in tx.tasks_of_service(main.id) if is_live(task))
 

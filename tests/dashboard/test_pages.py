@@ -25,12 +25,14 @@ from core.model import (
     TaskSpec,
     TaskState,
     TaskStatus,
+    UpdateFailure,
     UpdateState,
     UpdateStatus,
 )
 from core.model.routes import Route as ServiceRoute
 from core.settings.labels import STACK
 from core.settings.routes import route_labels
+from manager.orchestrator.update_details import with_message
 from manager.rules.tasks import is_live
 from manager.state.store import Transaction
 from pyswarm.dashboard.follow import Follower
@@ -202,8 +204,9 @@ async def test_risks_unfold_and_link_to_the_manual(tab: Visit, dashboard: Dashbo
 async def test_rolled_back_update_is_named_although_all_tasks_run(tab: Visit, dashboard: Dashboard):
     cluster = dashboard.cluster
     service, now = await cluster.run("cart"), cluster.clock.now()
-    message = "rollback completed; update rolled back due to failure or early termination of task old: exit 1"
-    status = UpdateStatus(UpdateState.ROLLBACK_COMPLETED, now, now, message)
+    failure = UpdateFailure("due to failure or early termination of task old: exit 1", "old", "exit 1")
+    status = UpdateStatus(UpdateState.ROLLBACK_COMPLETED, now, now)
+    status = with_message(status, "rollback completed; update rolled back", failure)
     await cluster.write(lambda tx: tx.update(replace(tx.service(service.id), update_status=status)))
     await tab.page.goto("/service/cart")
     await expect(tab.page.locator(".heading")).to_contain_text("1/1")

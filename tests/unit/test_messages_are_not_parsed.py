@@ -15,11 +15,13 @@ import pytest
 ROOT = Path(__file__).parents[2]
 _FOREIGN = "the text comes from another program"
 _LAYOUT = "it only changes how a text is shown"
+_STORED = "earlier versions have stored only the text"
 ALLOWED = {
     "manager/control/remote.py": _FOREIGN,
     "manager/diagnosis/remedies.py": "it only chooses advice, for errors of the engine, the runtime and any agent",
     "manager/notifications/texts.py": _LAYOUT,
-    "manager/state/store/older_texts.py": "for the state and the nodes of versions before 0.7.0",
+    "manager/state_migrations/codes.py": _STORED,
+    "manager/state_migrations/updates.py": _STORED,
     "manager/storage/volumes/problems.py": _LAYOUT,
     "pyswarm/client/compose/document.py": _FOREIGN,
     "pyswarm/client/compose/hidden_values.py": "it searches for stored values, not for the wording",

@@ -9,7 +9,6 @@ from core.levels import FIRST, LEVEL
 from core.model import StoreObject, TaskSpec
 from manager.state.store.entry import read_task
 from manager.state.store.kinds import KINDS
-from manager.state.store.older_texts import with_codes
 from manager.state.store.tables import Tables
 from manager.state.store.transaction import Transaction
 from proto import store_pb2
@@ -86,7 +85,7 @@ def thaw(chunks: Iterator[bytes]) -> tuple[Tables, list[bytes]]:
             item: StoreObject = (
                 read_task(record.task, specs) if field == "task" else decode(KINDS[field], getattr(record, field))
             )
-            tables.put(with_codes(item))
+            tables.put(item)
     return tables, history
 
 

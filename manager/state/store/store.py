@@ -14,7 +14,6 @@ from manager.state.store.events import Commit, Event, EventKind
 from manager.state.store.fast_replace import changed
 from manager.state.store.kinds import KINDS
 from manager.state.store.level import level_of
-from manager.state.store.older_texts import with_codes
 from manager.state.store.snapshot import Frozen, thaw
 from manager.state.store.tables import Tables
 from manager.state.store.times import Step, moved
@@ -119,14 +118,16 @@ class Store(View):
             # This version would lose the new fields of later entries.
             raise FailedPrecondition("a newer version of pyswarm wrote this log: install that version again")
         before = self._tables.get(type(item), item.id)
-        item = with_codes(with_omitted_data(item, before))
+        item = with_omitted_data(item, before)
         created_at = before.meta.created_at if before is not None else now
-        if before is not None and (_is_report(item, before) or self._is_group_progress(item, before)):
-            meta = before.meta
-        else:
-            meta = _meta(index, created_at, now)
+        meta = before.meta if before and self._keeps_meta(item, before) else _meta(index, created_at, now)
         stamped = changed(item, meta=meta)
         return Event(change.kind, stamped, self._tables.put(stamped))
+
+    def _keeps_meta(self, item: StoreObject, before: StoreObject) -> bool:
+        """Return whether the object keeps its version and time. A migration changes only how it is stored."""
+        is_migration = self.cluster is not None and self.cluster.migrating_from > 0
+        return is_migration or _is_report(item, before) or self._is_group_progress(item, before)
 
     def _is_group_progress(self, item: StoreObject, before: StoreObject) -> bool:
         """Return whether only the progress of an update has changed, for a sidecar or a service with sidecars.

@@ -65,7 +65,7 @@ def on_obstacle(view: View, volume: Volume, obstacle: str) -> str:
     if obstacle == DOWN and is_silent(home):
         return f"{is_there}, but may only have stalled"
     if obstacle == DOWN and home is not None:
-        since = home.status.down_since or home.meta.updated_at
+        since = home.status.down_since
         for_cache = f". If the volume is a cache, run `pyswarm volume update {name} --placement any`"
         return (
             f"{is_there}{f' since {time_of(since)}' if since else ''}. Start {host}, or join it again if it has "

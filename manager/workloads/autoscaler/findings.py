@@ -22,7 +22,7 @@ def of_autoscaler(service: Service, statuses: Sequence[AutoscaleStatus], now: in
         return
     try:
         settings = FAMILY.read(spec.labels)
-    except InvalidLabel as error:  # earlier versions stored any label
+    except InvalidLabel as error:  # a stored label can be unchecked
         yield Finding(Code.AUTOSCALE, Severity.WARNING, f"{spec.name} is not autoscaled: {error.message}")
         return
     if settings is None or spec.mode is not ServiceMode.REPLICATED:

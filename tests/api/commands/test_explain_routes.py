@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from core.model import UpdateState, UpdateStatus
 from core.settings.labels import STACK
+from manager.orchestrator.update_details import canary_errors, with_message
 from manager.routing.settings import change_router
 from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.memory.memory_cluster import MemoryCluster
@@ -21,7 +22,7 @@ async def test_both_commands_name_a_broken_route_and_exit_with_0(pyswarm: Pyswar
 
 async def test_canary_that_was_rolled_back_is_explained_with_its_errors(pyswarm: PyswarmCli, cluster: MemoryCluster):
     await pyswarm(*CREATE, "nginx")
-    message = "rollback completed: because of the canary's errors: 7 of 100 requests failed"
-    status = UpdateStatus(UpdateState.ROLLBACK_COMPLETED, completed_at=cluster.clock.now(), message=message)
+    status = UpdateStatus(UpdateState.ROLLBACK_COMPLETED, completed_at=cluster.clock.now())
+    status = with_message(status, "rollback completed:", canary_errors("7 of 100 requests failed"))
     await cluster.write(lambda tx: tx.update(replace(tx.service_by_name("web"), update_status=status)))
     assert "ago, because 7 of 100 requests failed" in (await pyswarm("service", "explain", "web")).stdout

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from core.clock import SECOND
-from core.model import LocalVolume, NodeState, VolumeAction
+from core.model import DataLeft, LocalVolume, NodeState, Volume, VolumeAction
 from core.settings.volumes import BACKUP
 from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.memory.memory_cluster import START, MemoryCluster
@@ -60,6 +60,13 @@ async def test_start_without_the_data_is_shown_after_a_restart_of_the_manager(py
     await agents.set_state("w1", NodeState.DOWN)
     cluster.store.restore(cluster.store.index, cluster.store.freeze()())
     assert LEFT in await shown(pyswarm, after_start=False)
+
+
+async def test_record_of_an_earlier_version_keeps_its_text(pyswarm, cluster: MemoryCluster):
+    await run_database(cluster, mount(placement="prefer"))
+    for left in (DataLeft(hostname="w2", reason="has lost the volume"), None):
+        await cluster.write(lambda tx, left=left: tx.change(tx.named(Volume, "data"), left=left))
+    assert ("volume", "a task starts without the data of data: the data is missing on w2") in await shown(pyswarm)
 
 
 async def test_adoption_names_the_new_home(pyswarm, cluster: MemoryCluster):

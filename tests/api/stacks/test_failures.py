@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from core.model import LogLine, TaskState, UpdateState, UpdateStatus
-from manager.orchestrator.update_details import early_end
+from manager.orchestrator.update_details import early_end, with_message
 from manager.state.store import Transaction
 from pyswarm.cli.stack.plan import CHANGES
 from tests.support.commands.pyswarm_cli import PyswarmCli
@@ -23,7 +23,7 @@ async def test_deploy_names_the_service_and_the_reason_of_a_failed_update(
         (task,), (service,) = tx.tasks(), tx.services()
         task = tx.change(task, status=replace(task.status, state=TaskState.FAILED, err="task: non-zero exit (127)"))
         tx.change(
-            service, update_status=UpdateStatus(UpdateState.PAUSED, message=f"update paused {early_end(task).text}")
+            service, update_status=with_message(UpdateStatus(UpdateState.PAUSED), "update paused", early_end(task))
         )
 
     deploy = ("stack", "deploy", "--detach=false", "--resolve-image=never", "-c", str(file), "shop")

@@ -7,6 +7,7 @@ import hashlib
 from collections.abc import AsyncGenerator, Callable, Sequence
 from dataclasses import replace
 from time import time_ns
+from zlib import crc32
 
 from core.clock import MILLISECOND, SECOND
 from core.ids import new_id
@@ -25,6 +26,8 @@ from core.model import (
     NodeState,
     NodeStatus,
     NodeVolumes,
+    PathKind,
+    PathState,
     Platform,
     Plugin,
     Release,
@@ -53,6 +56,7 @@ from manager.releases.controller import LEADER_GRACE, ReleaseSupervisor
 from manager.releases.trial_supervisor import TrialSupervisor
 from manager.routing.traffic import ServiceTraffic
 from manager.rules.ingress_network import create_ingress_network
+from manager.rules.paths import orders_of
 from manager.rules.releases import is_timed_by_release
 from manager.scheduler.memory import UNMEASURED, MemoryUse
 from manager.state.controller_runner import ControllerRunner
@@ -310,6 +314,7 @@ class InstantAgents:
     def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
         for node in list(tx.nodes()):
             changed = replace(node if node.id in self.away else _certified(tx, node), role=node.spec.role)
+            changed = _with_paths(tx, changed)
             if changed != node:
                 tx.update(changed)
         for task in list(tx.tasks()):
@@ -341,6 +346,15 @@ async def make_native(cluster: MemoryCluster, nodes: list[Node]) -> None:
             tx.update(replace(node, description=replace(node.description, engine_labels=labels, plugins=())))
 
     await cluster.write(describe)
+
+
+def _with_paths(tx: Transaction, node: Node) -> Node:
+    """Return `node` with its report on paths. It has its own empty folder at each path."""
+    states = tuple(
+        PathState(order.path_id, order.since, PathKind.EMPTY, is_folder=True, device=crc32(node.id.encode()), inode=1)
+        for order in orders_of(tx, node.id)
+    )
+    return node if node.volumes is None else replace(node, volumes=replace(node.volumes, paths=states))
 
 
 def _certified(tx: Transaction, node: Node) -> Node:

@@ -8,6 +8,7 @@ from core.clock import SECOND
 from core.errors import NotFound
 from core.model import Certificate, HostPath, Network, Node, Service, Task, Volume
 from manager.control.api import ControlApi
+from manager.state_migrations.history import migrated_changes
 from manager.streams.watch import Selector
 from pyswarm.common import api
 from pyswarm.common.http import json_response
@@ -42,7 +43,8 @@ async def _history(cluster: ControlApi, ref: str, since: int, now: int) -> api.H
         Selector(kinds=frozenset({Task}), service_id=service_id),
         Selector(kinds=frozenset({Node, Volume, HostPath, Certificate})),
     ]
-    changes, _ = await rpc(cluster.changes_since(selectors, since))
+    records, _ = await rpc(cluster.changes_since(selectors, since))
+    changes = [migrated_changes(record) for record in records]
     tasks = await rpc(cluster.list_tasks({"service": [service_id]})) if service is not None else []
     names = {network.id: network.spec.name for network in await rpc(cluster.list_objects(Network, {}))}
     names |= {network_id(name): name for name in NODE_NETWORKS}

@@ -13,10 +13,7 @@ from core.model import (
     TaskState,
     TaskStatus,
     UpdateConfig,
-    UpdateState,
-    UpdateStatus,
 )
-from manager.orchestrator.update_details import failure_of
 from tests.support.memory.small_cluster import SmallCluster, spec
 from tests.support.memory.updating import status
 
@@ -74,22 +71,3 @@ def test_UPD_04_message_of_a_failed_update_names_the_cause(action: FailureAction
     cluster.run_agents()
     cluster.wait(10)
     assert status(cluster, service)[1] == f"{beginning} due to failure or early termination of task {task.id}: {ERROR}"
-
-
-@pytest.mark.parametrize(
-    ("message", "failure"),
-    [
-        ("update paused due to failure or early termination of task t1", ("t1", "")),
-        (
-            f"update rolled back due to failure or early termination of task t1: {ERROR}: task t2 waits: no",
-            ("t1", ERROR),
-        ),
-        (
-            "update paused because task t1 has found no node for 10m0s: full",
-            ("t1", "it has found no node for 10m0s: full"),
-        ),
-        ("manually requested rollback: task t2 waits: because task t3 holds it", ("", "")),
-    ],
-)
-def test_task_and_cause_are_read_from_the_message(message: str, failure: tuple[str, str]) -> None:
-    assert failure_of(UpdateStatus(UpdateState.PAUSED, message=message)) == failure

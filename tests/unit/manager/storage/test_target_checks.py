@@ -38,6 +38,5 @@ def test_next_check_reads_only_what_it_must(view, results, parts):
     assert parts_to_check(view, target) == parts
 
 
-@pytest.mark.parametrize("check", [VolumeRuns(run_id=REQUESTED), VolumeRuns(failures=1)])
-def test_all_is_read_on_request_and_after_a_failure_of_an_earlier_version(view, check):
-    assert parts_to_check(view, replace(TARGET, check=check)) == {"a": "1/1", "b": "1/1"}
+def test_all_is_read_on_request(view):
+    assert parts_to_check(view, replace(TARGET, check=VolumeRuns(run_id=REQUESTED))) == {"a": "1/1", "b": "1/1"}

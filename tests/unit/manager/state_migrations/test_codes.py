@@ -1,10 +1,9 @@
-"""State that earlier versions have written gets its codes when it enters. The texts here are those of 0.6.0."""
+"""The migration that adds codes. The texts here are those of 0.6.0."""
 
 from dataclasses import fields, is_dataclass, replace
 
 import pytest
 
-from core.codec import encode
 from core.model import (
     DataLeft,
     FailureStreak,
@@ -25,13 +24,9 @@ from core.model import (
 )
 from core.settings.port_handover import Takeover
 from core.settings.stops import StopReason
-from manager.dispatcher.reports import read_report
-from manager.networks.port_feed import with_port_errors
-from manager.state.store import Change, Event, EventKind, Store, encode_entry
-from manager.state.store.older_texts import with_codes
+from manager.state_migrations.codes import add_codes
 from manager.stops.gate import reject
-from manager.streams.watch.packing import Kept, pack, unpack
-from proto import dispatcher_pb2
+from tests.support.memory.migrating import migrate, stored, written_by
 from tests.support.memory.small_cluster import SmallCluster, spec
 
 S = TaskState
@@ -59,6 +54,7 @@ WITH_CODES = [
     task(S.FAILED, StatusCode.HOST_RESTARTED, err=f"{EXIT}: {RESTART}"),
     task(S.COMPLETE, StatusCode.HOST_RESTARTED, err=RESTART),
     task(S.FAILED, StatusCode.REMOVED, err="the container was removed, but not by pyswarm"),
+    Task("t", status=TaskStatus(1, S.FAILED, err="starting container failed: no such runtime", start_failed=True)),
     Task("t", failures=FailureStreak(last=TaskStatus(1, S.FAILED, err=EXIT, code=StatusCode.EXITED))),
     Service("s", spec=ServiceSpec("web"), wait_reason=BLOCKED, is_blocked=True),
     volume(left=DataLeft(reason="has another volume of this name", is_other_copy=True)),
@@ -70,7 +66,7 @@ WITH_CODES = [
 
 
 def as_older(item: StoreObject) -> StoreObject:
-    """Return what a cluster with a manager of version 0.6.0 stores of the object."""
+    """Return what version 0.6.0 stores of the object."""
     older = without_codes(item)
     assert older != item, "it has no code"
     return older
@@ -81,34 +77,24 @@ def without_codes(value):
         return tuple(map(without_codes, value))
     if not is_dataclass(value):
         return value
-    codes = ("code", "is_blocked", "is_other_copy", "was_missing", "is_cancelled", "takeover")
+    codes = ("code", "is_blocked", "is_other_copy", "was_missing", "is_cancelled", "takeover", "start_failed")
     values = {f.name: f.default if f.name in codes else without_codes(getattr(value, f.name)) for f in fields(value)}
     return replace(value, **values)
 
 
-def stored_in(store: Store, item: StoreObject) -> StoreObject:
-    return replace(store.get(type(item), item.id), meta=item.meta)
+@pytest.mark.parametrize("item", WITH_CODES)
+def test_codes_are_added_and_the_object_keeps_its_version(item: StoreObject) -> None:
+    store = stored(as_older(item))
+    before = store.get(type(item), item.id)
+    migrate(store)
+    after = store.get(type(item), item.id)
+    assert after == replace(item, meta=before.meta)
 
 
 @pytest.mark.parametrize("item", WITH_CODES)
-class TestCodesAreAdded:
-    @pytest.mark.parametrize("is_leader", [False, True])
-    def test_to_a_log_entry(self, item: StoreObject, is_leader: bool) -> None:
-        store, changes = Store(), [Change(EventKind.CREATE, as_older(item))]
-        if is_leader:
-            store.expect(b"request", changes, 1)
-        store.apply(1, b"request", encode_entry(changes, 1, store.spec))
-        assert stored_in(store, item) == item
-
-    def test_to_a_snapshot(self, item: StoreObject) -> None:
-        older, store = Store(), Store()
-        older.transaction().create(as_older(item))  # without a rollback, it stays in the tables as it is
-        store.restore(1, older.freeze()())
-        assert stored_in(store, item) == item
-
-    def test_to_the_history(self, item: StoreObject) -> None:
-        block = pack([Kept((1, 0), 1, Event(EventKind.CREATE, as_older(item), None), 1)])
-        assert [kept.event.object for kept in unpack(block, type(item))] == [item]
+def test_code_is_written_although_this_manager_has_it(item: StoreObject) -> None:
+    (written,) = written_by(add_codes, stored(item))
+    assert replace(written, meta=item.meta) == item
 
 
 @pytest.mark.parametrize(
@@ -117,47 +103,27 @@ class TestCodesAreAdded:
         task(S.REJECTED, message="preparing", err="image web is not on this node and cannot be pulled"),
         task(S.NEW, err=f"waits for service db to start: the tasks of db have ended and are not restarted: {RESTART}"),
         task(S.FAILED, err=f"{EXIT}: it ended before it was ready on port 80"),
-        task(S.FAILED, "a-newer-code", err=EXIT),
         Service("s", wait_reason="waits for service db to be healthy"),
         volume(left=DataLeft(reason="is down"), transfer=VolumeTransfer(error="w1 is down")),
         Node("n", port_errors=(PortError(80, "port 80 cannot be served: it is in use"),)),
     ],
 )
 def test_other_state_stays_as_it_is(item: StoreObject) -> None:
-    assert with_codes(item) == item
+    assert written_by(add_codes, stored(item)) == []
 
 
-def test_failed_start_is_recognized_in_the_report_of_a_node_that_lacks_its_field() -> None:
-    cluster = SmallCluster(nodes=1)
-    (own,) = cluster.live(cluster.create(spec(1)).id)
-    status = TaskStatus(1, S.FAILED, err="starting container failed: no such runtime")
-    report = dispatcher_pb2.StatusReport(updates=[{"task_id": own.id, "status": encode(status)}])
-    assert read_report(report, own.node_id, cluster.store)[own.id].start_failed
+def test_stored_code_stays() -> None:
+    store = migrate(stored(task(S.FAILED, StatusCode.REMOVED, err=EXIT)))
+    assert store.task("t").status.code == StatusCode.REMOVED
 
 
-def test_repeated_reports_of_an_older_node_change_nothing() -> None:
-    cluster = SmallCluster(nodes=1)
-    (own,) = cluster.live(cluster.create(spec(1)).id)
-    status = TaskStatus(1, S.FAILED, err=f"{EXIT}: {RESTART}")
-    report = dispatcher_pb2.StatusReport(updates=[{"task_id": own.id, "status": encode(status)}])
-    cluster.write(lambda tx: tx.change(own, status=status))
-    assert cluster.task(own.id).status.code == StatusCode.HOST_RESTARTED
-    assert read_report(report, own.node_id, cluster.store) == {}
-
-    node = with_codes(Node("n", port_errors=(PortError(80, TAKEN_OVER),)))
-    assert with_port_errors(node, [PortError(80, TAKEN_OVER)]) == node
-
-
-def test_this_version_sets_codes_itself_and_writes_texts_that_older_managers_know(monkeypatch) -> None:
-    monkeypatch.setattr("manager.state.store.store.with_codes", lambda item: item)
+def test_this_version_sets_the_codes_itself() -> None:
     cluster = SmallCluster(nodes=1)
     blocked = cluster.create(replace(spec(name="web"), depends_on=(ServiceDependency("missing", required=True),)))
+    assert cluster.service(blocked.id).is_blocked
     ordered = cluster.create(replace(spec(2, name="db"), labels={"pyswarm.ordered": "true"}))
     first, waiting = sorted(cluster.live(ordered.id), key=lambda item: item.slot)
-    written = [cluster.service(blocked.id), waiting]
-    for reason in (StopReason.CONSTRAINT, StopReason.RESOURCES, StopReason.ENCRYPTION, StopReason.NODE_HANGS):
-        tx = cluster.store.transaction()
-        assert reject(tx, first, reason, cluster.now) is None
-        written.append(tx.task(first.id))
-        tx.rollback()
-    assert [with_codes(as_older(item)) for item in written] == written
+    assert waiting.status.code == StatusCode.WAITS_FOR_SLOT
+    tx = cluster.store.transaction()
+    assert reject(tx, first, StopReason.CONSTRAINT, cluster.now) is None
+    assert tx.task(first.id).status.code == StatusCode.REJECTED_BY_MANAGER

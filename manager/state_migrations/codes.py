@@ -1,10 +1,6 @@
-"""Adds the codes that versions before 0.7.0 do not have to their state, by reading its texts.
+"""Adds the codes that versions before 0.7.0 did not store, by reading their texts.
 
-Such state comes from old logs, snapshots and backups, from the reports of older nodes, and from each log entry below
-feature level 9, which has no room for the codes. No other code of the managers reads a stored text to decide.
-
-The texts here are those of the released versions, so they never change. While older managers may be in the cluster,
-this version must write the same ones.
+The texts here are those of the released versions, so they never change.
 """
 
 import re
@@ -12,6 +8,7 @@ from dataclasses import replace
 from typing import TypeVar, cast
 
 from core.model import (
+    DataLeft,
     Node,
     Service,
     StatusCode,
@@ -19,11 +16,10 @@ from core.model import (
     Task,
     TaskState,
     TaskStatus,
-    UpdateDetails,
-    UpdateFailure,
     Volume,
 )
-from core.settings.port_handover import STILL_BOUND, TAKEN_OVER, Takeover
+from core.settings.port_handover import Takeover
+from manager.state.store import Transaction
 
 T = TypeVar("T", bound=StoreObject)
 
@@ -44,10 +40,30 @@ _EXITED = re.compile(r"task: non-zero exit \(-?\d+\)")
 _START_FAILED = "starting container failed: "
 _WAITS_FOR_DATA = "waits for its data: "
 _BLOCKED = re.compile(r"waits for service .+? to (start|be healthy|complete): ")
-_TAKEOVERS = {TAKEN_OVER: Takeover.DONE, STILL_BOUND: Takeover.STILL_BOUND}
-_UPDATE_WAITS = re.compile(r": task \S+ waits: .*", re.DOTALL)
-_TASK_FAILED = re.compile(r"(?:due to failure or early termination of|because) task ([^\s:;]+):? ?(.*)", re.DOTALL)
-_CANARY_FAILED = re.compile(r"because of the canary's errors: (.+)", re.DOTALL)
+_TAKEOVERS = {
+    "the ports are being taken over from Docker Swarm": Takeover.DONE,
+    "the ports are being taken over from Docker Swarm, and are still in use": Takeover.STILL_BOUND,
+}
+
+
+def add_codes(tx: Transaction) -> None:
+    """Write each object that has a code, also if this manager knows the code already."""
+    stored: list[StoreObject] = [*tx.tasks(), *tx.services(), *tx.all(Volume), *tx.nodes()]
+    for item in map(with_codes, stored):
+        if _has_code(item):
+            tx.update(item)
+
+
+def _has_code(item: StoreObject) -> bool:
+    if isinstance(item, Task):
+        statuses = (item.status, item.failures.last) if item.failures else (item.status,)
+        return any(status.code or status.start_failed for status in statuses)
+    if isinstance(item, Volume):
+        left = item.left or DataLeft()
+        return left.is_other_copy or left.was_missing or (item.transfer is not None and item.transfer.is_cancelled)
+    if isinstance(item, Node):
+        return any(error.takeover for error in item.port_errors)
+    return isinstance(item, Service) and item.is_blocked
 
 
 def with_codes(item: T) -> T:
@@ -64,15 +80,15 @@ def with_codes(item: T) -> T:
 
 
 def _task_with_codes(task: Task) -> Task:
-    if (status := status_with_code(task.status)) is not task.status:
+    if (status := _status_with_code(task.status)) is not task.status:
         task = replace(task, status=status)
     streak = task.failures
-    if streak is not None and (last := status_with_code(streak.last)) is not streak.last:
+    if streak is not None and (last := _status_with_code(streak.last)) is not streak.last:
         task = replace(task, failures=replace(streak, last=last))
     return task
 
 
-def status_with_code(status: TaskStatus) -> TaskStatus:
+def _status_with_code(status: TaskStatus) -> TaskStatus:
     if not status.start_failed and status.err.startswith(_START_FAILED):
         status = replace(status, start_failed=True)
     code = "" if status.code else _code_of(status)
@@ -107,16 +123,3 @@ def _node_with_codes(node: Node) -> Node:
         replace(error, takeover=error.takeover or _TAKEOVERS.get(error.message, "")) for error in node.port_errors
     )
     return replace(node, port_errors=tuple(errors))
-
-
-def details_in(message: str) -> UpdateDetails:
-    """Return the details of an update's message from before feature level 8."""
-    summary = _UPDATE_WAITS.sub("", message).removeprefix("rollback completed: ")
-    if match := _TASK_FAILED.search(summary):
-        cause = match[2].removeprefix("; ")
-        if cause.startswith("has "):
-            cause = f"it {cause}"
-        return UpdateDetails(summary, UpdateFailure(match[0], match[1], cause))
-    if match := _CANARY_FAILED.search(summary):
-        return UpdateDetails(summary, UpdateFailure(match[0], cause=match[1]))
-    return UpdateDetails(summary, is_requested=summary == "manually requested rollback")

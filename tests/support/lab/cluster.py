@@ -154,8 +154,7 @@ class Cluster:
 
     def start_daemon_from(self, source: Path, name: str) -> None:
         """Start the host's daemon with the code in the folder `source`, and wait until it answers."""
-        package = "pyswarm.node" if (source / "pyswarm/node").exists() else "pyswarm.daemon"  # moved after 0.2.0
-        start = f"from {package}.launch import detached; detached({DEFAULT_SOCKET!r})"
+        start = f"from pyswarm.daemon.launch import detached; detached({DEFAULT_SOCKET!r})"
         self.host(name).run("env", f"PYTHONPATH={source}", sys.executable, "-P", "-c", start)
         wait_for(f"the daemon of {name} answers", self.api(name).is_up)
 
@@ -164,6 +163,18 @@ class Cluster:
         names = [host.name for host in hosts or self.hosts]
         self.start_daemons(*names)
         self.pyswarm("m1", "init", "--advertise-addr", self._advertised("m1"), *_DEFAULT_FLAGS, *settings)
+        self._join_others(names)
+
+    def form_from(self, source: Path, *settings: str, hosts: Sequence[Host] = ()) -> None:
+        """Like `form`, but the daemons and the command `init` have the code in the folder `source`."""
+        names = [host.name for host in hosts or self.hosts]
+        for name in names:
+            self.start_daemon_from(source, name)
+        init = ("init", "--advertise-addr", self._advertised("m1"), *_DEFAULT_FLAGS, *settings)
+        self.host("m1").run("env", f"PYTHONPATH={source}", "pyswarm", *init, timeout=120)
+        self._join_others(names)
+
+    def _join_others(self, names: Sequence[str]) -> None:
         for name in names[1:]:
             self.join(name, "manager" if name.startswith("m") else "worker")
         self.wait_ready(len(names))

@@ -60,13 +60,14 @@ class EngineLog:
 
 
 @contextmanager
-def recording(cluster: Cluster, folder: Path) -> Iterator[EngineLog]:
-    """Write the events of each host's engine to a file in `folder`, until the block ends."""
-    files = {host.name: folder / f"{host.name}-events.jsonl" for host in cluster.hosts}
+def recording(cluster: Cluster, folder: Path, without: str = "") -> Iterator[EngineLog]:
+    """Write the events of each host's engine to a file in `folder`, until the block ends. `without` names a host."""
+    hosts = [host for host in cluster.hosts if host.name != without]
+    files = {host.name: folder / f"{host.name}-events.jsonl" for host in hosts}
     flags = ["--format={{json .}}", f"--since={time.time()}", *(f"--filter={text}" for text in _FILTERS)]
     with ExitStack() as stack:
         readers = []
-        for host in cluster.hosts:
+        for host in hosts:
             output = stack.enter_context(files[host.name].open("w"))
             command = ["docker", "--host", f"unix://{host.path(ENGINE_SOCKET)}", "events", *flags]
             readers.append(stack.enter_context(subprocess.Popen(command, stdout=output)))

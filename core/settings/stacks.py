@@ -3,8 +3,8 @@
 from collections.abc import Iterable, Mapping
 from hashlib import sha256
 
-from core.errors import InvalidArgument
-from core.limits import MAX_DATA, MAX_SERVICE_NAME
+from core.errors import InvalidArgument, ResourceExhausted
+from core.limits import MAX_DATA, MAX_SERVICE_NAME, MAX_STACK_SERVICES, MAX_STACK_SIZE
 from core.settings.labels import STACK
 from core.units import format_size
 
@@ -25,6 +25,19 @@ def check_size(variables: Mapping[str, str]) -> None:
         raise InvalidArgument(
             f"a stack can have {_MAX_VARIABLES} variables with {format_size(_MAX_SIZE)} in total: store large values "
             "with `pyswarm secret create`"
+        )
+
+
+def check_stack_size(stack: str, services: int, size: int = 0) -> None:
+    """Raise ResourceExhausted if a stack cannot have this number of services, or specs of `size` bytes."""
+    if services > MAX_STACK_SERVICES:
+        raise ResourceExhausted(
+            f"stack {stack} would have {services:,} services, and a stack can have {MAX_STACK_SERVICES:,}: split it"
+        )
+    if size > MAX_STACK_SIZE:
+        raise ResourceExhausted(
+            f"the services, secrets and configs of stack {stack} would have {format_size(size)}, and a stack can have "
+            f"{format_size(MAX_STACK_SIZE)}: split it, or create large secrets and configs as external ones"
         )
 
 

@@ -49,6 +49,9 @@ TIMEOUT = 10.0
 """Seconds until a call times out. Raft writes time out earlier, so that the leader can report their errors."""
 _TIMEOUT_PER_MIB = 5.0
 """Further seconds for each MiB of the arguments, because a large release takes long to check and to store."""
+_STACK_TIMEOUT = 120.0
+"""Replaces TIMEOUT for calls that can change all services of a stack, even if their arguments name none."""
+_STACK_CALLS = (LeaderApi.submit_release.__name__, LeaderApi.set_stopped.__name__)
 _MAX_ARGUMENTS = MAX_CALL_SIZE - 1024
 """Leaves room for the other fields of the request."""
 
@@ -74,7 +77,8 @@ class RemoteControl:
         if len(arguments) > _MAX_ARGUMENTS:
             raise ResourceExhausted(f"the request is too large: it can have at most {MAX_CALL_SIZE // _MIB} MiB")
         request = pb.CallRequest(format=LEVEL, name=method.__name__, arguments=arguments)
-        timeout = TIMEOUT + _TIMEOUT_PER_MIB * len(arguments) / _MIB
+        timeout = _STACK_TIMEOUT if method.__name__ in _STACK_CALLS else TIMEOUT
+        timeout += _TIMEOUT_PER_MIB * len(arguments) / _MIB
         try:
             with _detect_closed_channel():
                 response = await self._stub.Forward(request, timeout=timeout)

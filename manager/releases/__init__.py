@@ -9,8 +9,8 @@ the canary of a plain `service update`.
 
 A `Release` is one deployment or rollback of a stack: all its specs, the earlier specs of the services that it changes,
 and their order. The specs are compressed, and are not repeated when its state changes. `submission.py` tries every step
-on a copy of the store. Then it stores the networks, secrets, configs and the release, in one entry unless the files are
-large. The controller runs before the orchestrators.
+on a copy of the store. Then it stores the networks, secrets, configs and the release, in one transaction. That may fill
+several log entries (`manager/state/store/entry_parts.py`). The controller runs before the orchestrators.
 
 Of its progress, only the end of the watch is stored. `Service.release` says which release has set a service's spec,
 and the rest follows from the tasks, so a new leader continues. A user's update clears this mark and supersedes the

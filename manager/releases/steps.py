@@ -2,12 +2,13 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from core.clock import SECOND
 from core.codec import dump
 from core.errors import FailedPrecondition, PyswarmError
 from core.ids import IdSource
+from core.limits import MANY_SERVICES
 from core.model import Release, ReleaseCause, ReleasedService, ReleaseMark, Service, ServiceSpec
 from core.model.traffic import RoutingStatus
 from core.settings.releases import Cause, Progress, Revert, Spared, State
@@ -16,6 +17,7 @@ from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import HALTED, author_of_revert, state_of
 from manager.releases.backups import BackupFailed, advance_backups
 from manager.releases.judge.release import Judge, stalled
+from manager.releases.judge.rounds import Rounds
 from manager.releases.judge.service import is_past_timeout
 from manager.releases.one_shots import busy_one_shots, halt_one_shots, is_busy
 from manager.releases.plan.release import with_credentials
@@ -63,6 +65,8 @@ class Leader:
     routing: Routing
     watches: Watches | None = None
     """Only the controller has them, so no other caller ends a watch."""
+    rounds: dict[str, Rounds] = field(default_factory=dict)
+    """By the names of the stacks with a large active release."""
 
 
 def advance(tx: Transaction, stack: str, leader: Leader, now: int, may_expire: bool) -> bool:
@@ -71,8 +75,27 @@ def advance(tx: Transaction, stack: str, leader: Leader, now: int, may_expire: b
     Without `may_expire`, time limits do not count yet.
     """
     release = active_release(tx, stack)
-    if release is None:
+    if release is None or not is_large(release):
+        leader.rounds.pop(stack, None)
+        return release is not None and _advance(tx, release, leader, None, now, may_expire)
+    rounds = leader.rounds.setdefault(stack, Rounds())
+    rounds.begin_turn(release)
+    may_go_on = _advance(tx, release, leader, rounds, now, may_expire)
+    if active_release(tx, stack) is None:
+        del leader.rounds[stack]
         return False
+    return may_go_on or not rounds.is_complete
+
+
+def is_large(release: Release) -> bool:
+    """Return whether the release is judged in several turns. Only a `Leader` that lasts can advance it."""
+    return len(changed_services(release)) > MANY_SERVICES
+
+
+def _advance(
+    tx: Transaction, release: Release, leader: Leader, rounds: Rounds | None, now: int, may_expire: bool
+) -> bool:
+    stack = release.stack
     if release.state == State.WAITING and not busy_one_shots(tx, stack):
         release = tx.change(release, state=State.RUNNING)
     routing = leader.routing([service.id for service in services_of(tx, stack).values()])
@@ -80,7 +103,7 @@ def advance(tx: Transaction, stack: str, leader: Leader, now: int, may_expire: b
         release = leader.watches.store_counts_before(tx, release, now)
     if pending_backups(release) and _back_up(tx, release, leader.ids, now):
         return True
-    standings = Judge(tx, release, routing, now).standings()
+    standings = Judge(tx, release, routing, now, rounds).standings()
     if release.state == State.REVERTING:
         return _advance_revert(tx, release, standings, leader.ids, now, may_expire)
     mark = tx.mark

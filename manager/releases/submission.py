@@ -3,11 +3,13 @@
 from collections.abc import Sequence
 from dataclasses import replace
 from hashlib import sha256
+from typing import NamedTuple
 
 from core.codec import dump
 from core.docker.images import DEFAULT_TAG, is_cluster_image, split_reference
-from core.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
+from core.errors import FailedPrecondition, InvalidArgument, NotFound
 from core.ids import IdSource
+from core.limits import MANY_SERVICES
 from core.model import (
     Config,
     Endpoint,
@@ -23,12 +25,12 @@ from core.model import (
     SecretOrConfigSpec,
 )
 from core.model.secrets_and_configs import kind_of, noun_of
-from core.settings.labels import STACK, STACK_RECORD
+from core.settings.labels import STACK
 from core.settings.releases import Action, Cause, Outcome, Revert, State
 from core.settings.stacks import has_prefix
 from core.units import format_size
 from manager.images.catalog import find_image
-from manager.releases.backups import BackupFailed, advance_backups
+from manager.releases.backups import advance_backups
 from manager.releases.expiry import next_expiry
 from manager.releases.logins import only_repeats, store_logins
 from manager.releases.one_shots import busy_one_shots, halt_one_shots
@@ -41,7 +43,6 @@ from manager.routing.route_checks import SpecChange, check_routes
 from manager.rules.releases import (
     active_release,
     changed_services,
-    changes_specs,
     expiry_of,
     is_past_watch,
     is_same_spec,
@@ -50,7 +51,7 @@ from manager.rules.releases import (
     unpacked,
 )
 from manager.scheduler.memory import MemoryUse
-from manager.state.store import Transaction
+from manager.state.store import Transaction, View
 from manager.storage.target_secrets import check_target_secret
 from manager.teams import policy
 from manager.teams.quota import within_quota
@@ -60,11 +61,28 @@ from manager.transactions.references import version_with
 from manager.transactions.superseding import note_unchanged, set_expiry, supersede
 from manager.validation import validate_network_spec, validate_secret_or_config_spec
 
-MAX_SIZE = 900 << 10
-"""The maximum size of a stored release in bytes. An entry of the Raft log can have 1 MiB."""
-_MAX_FILES = 64 << 10
-"""Secrets and configs up to this total size (bytes) are stored in the same entry as their release."""
 _MAX_OPTIONS = 16 << 10
+_LARGE_SPECS = 1 << 20
+"""In bytes."""
+
+
+class StackSize(NamedTuple):
+    services: int
+    specs: int
+    """The bytes of its services, and of the request's networks, secrets and configs."""
+
+    @property
+    def is_large(self) -> bool:
+        """Whether its release takes too long to plan on the event loop."""
+        return self.services > MANY_SERVICES or self.specs > _LARGE_SPECS
+
+
+def size_after(view: View, request: ReleaseRequest) -> StackSize:
+    """Return the stack's size after a deployment. For other requests, return its present size."""
+    staying = {} if request.prune else {name: item.spec for name, item in services_of(view, request.stack).items()}
+    services = staying | {item.spec.name: item.spec for item in request.services}
+    specs = (*services.values(), *request.networks, *_files(request))
+    return StackSize(len(services), sum(len(dump(spec)) for spec in specs))
 
 
 def check_release(
@@ -76,7 +94,7 @@ def check_release(
     """
     if request.options.revert not in list(Revert):
         raise InvalidArgument(f"invalid revert {request.options.revert!r}: use {', '.join(Revert)}")
-    if len(dump(replace(request.options, may_stop_first=(), inputs=None))) > _MAX_OPTIONS:
+    if len(dump(replace(request.options, may_stop_first=(), keep_paused=(), inputs=None))) > _MAX_OPTIONS:
         raise InvalidArgument(f"a release's message and options can have {format_size(_MAX_OPTIONS)}: shorten them")
     if not (request.services or request.is_rollback or request.options.is_restart):
         raise InvalidArgument("a release needs at least one service")
@@ -129,12 +147,6 @@ def assume_images(tx: Transaction, request: ReleaseRequest, ids: IdSource) -> No
                 tx.create(Image(ids(), spec=ImageSpec(name=name, digest=digest), tags=(tag or DEFAULT_TAG,)))
 
 
-def large_files(request: ReleaseRequest) -> Sequence[SecretOrConfigSpec]:
-    """Return the secrets and configs that need log entries of their own, before the release."""
-    files = _files(request)
-    return files if sum(len(dump(item)) for item in files) > _MAX_FILES else ()
-
-
 def submit_release(
     tx: Transaction,
     release_id: str,
@@ -142,12 +154,8 @@ def submit_release(
     ids: IdSource,
     now: int,
     memory: MemoryUse,
-    stored: Sequence[ReleasedObject | None] = (),
 ) -> ReleaseResult:
-    """Store the request's objects and its release, unless nothing changes. No service gets its spec yet.
-
-    `stored` has the results of `store_file` for the `large_files`.
-    """
+    """Store the request's objects and its release, unless nothing changes. No service gets its spec yet."""
     if (known := tx.get(Release, release_id)) is not None:
         if known.stack != request.stack:
             raise InvalidArgument(f"this request id was already used for release {known.name}: use a new id")
@@ -155,7 +163,7 @@ def submit_release(
     others = [*(spec.name for spec in request.networks), *(spec.name for spec in _files(request))]
     policy.check_stack(tx, request.stack, [item.spec for item in request.services], others)
     with within_quota(tx, request.stack):  # an active release counts with its goal, so its steps need no check
-        return _store_release(tx, release_id, request, ids, now, memory, stored)
+        return _store_release(tx, release_id, request, ids, now, memory)
 
 
 def _store_release(
@@ -165,7 +173,6 @@ def _store_release(
     ids: IdSource,
     now: int,
     memory: MemoryUse,
-    stored: Sequence[ReleasedObject | None],
 ) -> ReleaseResult:
     stack = request.stack
     active = active_release(tx, stack)
@@ -179,7 +186,7 @@ def _store_release(
         for former in releases_of(tx, stack):  # of a stack that was removed just now
             tx.delete(Release, former.id)
     networks = [_store_network(tx, stack, spec, ids) for spec in request.networks]
-    objects = tuple(filter(None, (*networks, *stored, *(store_file(tx, spec, ids, now) for spec in _files(request)))))
+    objects = tuple(filter(None, (*networks, *(_store_file(tx, spec, ids, now) for spec in _files(request)))))
     release = replace(plan_release(tx, request, memory), id=release_id, objects=objects)
     expiry = next_expiry(tx, request, expiry, unpacked(release.specs).wanted.values(), now)
     skipped = tuple(member.name for member in release.services if member.action == Action.SKIP)
@@ -195,28 +202,16 @@ def _store_release(
         set_expiry(tx, stack, expiry)
         note_unchanged(tx, request, release.options.may_stop_first)
         return ReleaseResult(Outcome.UNCHANGED, None, objects + logins, skipped)
-    if (size := len(dump(release))) > MAX_SIZE:
-        reason = (
-            f"the specs of stack {stack} have {format_size(size)} after compression, and a release can have "
-            f"{format_size(MAX_SIZE)}: split the stack, or move large values into configs"
-        )
-        if release.backups:  # after ResourceExhausted, the client would migrate without them
-            raise BackupFailed(tx, release.backups[0].volume, f"this needs a release, but {reason}")
-        raise ResourceExhausted(reason)
     if active is not None:
         message = f"release {release.number} has superseded it"
         supersede(tx, active, ReleaseCause(Cause.SUPERSEDED, message, release=release.number))
     halt_one_shots(tx, stack)
-    # Otherwise an earlier version's `stack rollback` would restore a state from before this release.
-    for config in list(tx.configs()) if changes_specs(release) else ():
-        if config.spec.name.endswith(STACK_RECORD) and config.spec.labels.get(STACK) == stack:
-            tx.delete(Config, config.id)
     release = replace(release, expiry=expiry, state=State.WAITING if busy_one_shots(tx, stack) else State.RUNNING)
     tx.create(release)
     return ReleaseResult(Outcome.CREATED, release, objects, skipped)
 
 
-def store_file(tx: Transaction, spec: SecretOrConfigSpec, ids: IdSource, now: int) -> ReleasedObject | None:
+def _store_file(tx: Transaction, spec: SecretOrConfigSpec, ids: IdSource, now: int) -> ReleasedObject | None:
     """Create a secret or config, or give its name to a version with this data. Return None if its data is unchanged."""
     kind = kind_of(spec)
     validate_secret_or_config_spec(spec)

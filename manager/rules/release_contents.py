@@ -37,6 +37,8 @@ class MemberIndex:
         self.removed_last = tuple(member.name for member in members if member.is_removed_last)
         self.in_conflict = tuple(member.name for member in members if member.conflict)
         """The names of the services that are removed before the others change."""
+        self.has_removals = any(member.action == Action.REMOVE for member in members)
+        self.unplaceable = tuple(member.name for member in members if member.plan and member.plan.unplaceable)
         self.lasting = frozenset(member.name for member in members if not (member.is_one_shot or member.had_completed))
         """The names of the services that do not run to completion."""
         self.keeps_lasting = any(self.by_name[name].action == Action.KEEP for name in self.lasting)

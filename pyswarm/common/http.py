@@ -8,6 +8,7 @@ from aiohttp import web
 from aiohttp.http_exceptions import HttpProcessingError
 
 from core.errors import InvalidArgument
+from core.units import format_size
 
 MAX_HEAD = 1 << 20
 """The maximum size of a request's or response's first line, and of each header, in bytes. Docker has the same limit."""
@@ -31,6 +32,12 @@ def as_json(value: object) -> bytes:
 async def read_body(request: web.Request) -> object:
     """Return the JSON value of the body. Raises InvalidArgument if the body is not valid JSON."""
     return parse_json(await request.read(), "the request body")
+
+
+def too_large_text(request: web.Request) -> str:
+    """Return the message for a body above the request's limit. aiohttp's own names neither the call nor a remedy."""
+    limit = format_size(request.client_max_size)
+    return f"the body of {request.method} {request.path} can have at most {limit}: send less data in one request"
 
 
 def parse_json(data: bytes | str, what: str) -> object:

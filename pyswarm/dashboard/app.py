@@ -18,7 +18,7 @@ from core.errors import (
     Unavailable,
 )
 from pyswarm.client.errors import ApiError
-from pyswarm.common.http import json_response, read_body
+from pyswarm.common.http import json_response, read_body, too_large_text
 from pyswarm.dashboard.access import Access
 from pyswarm.dashboard.actions import is_within_role, plan, reads_for_plan
 from pyswarm.dashboard.commands import run_command
@@ -159,6 +159,8 @@ async def _respond(
         if not isinstance(body, dict):
             raise InvalidArgument("the request must be a JSON object")
         return json_response(await run(body, request))
+    except web.HTTPRequestEntityTooLarge:
+        return _refusal(413, too_large_text(request))
     except PyswarmError as error:
         return _refusal(error.status if isinstance(error, ApiError) else _STATUS.get(error.code, 400), error.message)
 

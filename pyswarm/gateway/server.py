@@ -15,7 +15,7 @@ from core.errors import PyswarmError, ResourceExhausted, Unauthenticated
 from core.transport.hijack import take_over
 from identity.tls import load_certificate
 from pyswarm.common.gateway import INTERNAL_NAME, PROTOCOL, join, keep_alive
-from pyswarm.common.http import JSON, HideRequests, json_response
+from pyswarm.common.http import JSON, HideRequests, json_response, too_large_text
 from pyswarm.dashboard.hosted import add_dashboard
 from pyswarm.gateway.daemon import Daemon, RepeatedFailure
 from pyswarm.gateway.limits import MOST_CONNECTIONS, MOST_PER_ADDRESS, address_of, source_of
@@ -140,6 +140,8 @@ class Server:
         try:
             async with asyncio.timeout(REQUEST_SECONDS):
                 await request.read()
+        except web.HTTPRequestEntityTooLarge:
+            return json_response({"message": too_large_text(request)}, 413)
         except (TimeoutError, ConnectionError, web.RequestPayloadError):
             return json_response({"message": "the request's body is incomplete"}, 400)
         try:

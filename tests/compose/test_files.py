@@ -34,7 +34,7 @@ KNOWN = {
     r"\.extends: pyswarm '\(absent\)'": "Compose keeps the key `extends` if the other service is empty",
     r"networks\.(x-|#extensions)": "Compose loses a network whose name begins with `x-`",
     r"(depends_on\.|links: .*')\w+=": "a link with `=` names no service",
-    r"pyswarm refuses: .*has more than 50000 values": "above pyswarm's limit",
+    r"pyswarm refuses: .*has more than 1000000 values": "above pyswarm's limit",
     r"pyswarm refuses.*(undefined service|cannot wait for each other)": "Compose's checks were off",
 }
 

@@ -2,22 +2,24 @@
 
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 
 from core.errors import PyswarmError
 from core.ids import new_id
+from core.limits import MANY_SERVICES
 from core.model import (
     Release,
     ReleaseRequest,
     ReleaseResult,
 )
 from core.settings.routes import route_fields
+from core.settings.stacks import check_stack_size
 from manager.control.explain import Scratch
 from manager.control.local.base import id_for
 from manager.control.local.objects import ObjectCalls
 from manager.control.local.routing import RoutingCalls
 from manager.releases import steps, stopping, submission
-from manager.scheduler.memory import UNMEASURED, MemoryUse
+from manager.rules.releases import active_release, services_of
+from manager.scheduler.memory import UNMEASURED
 from manager.state.store import Transaction
 
 
@@ -30,17 +32,23 @@ class ReleaseCalls(ObjectCalls, RoutingCalls):
         if request.options.is_safe and self._measure_memory is not None:
             memory = await self._measure_memory(request.stack)
 
-        def check(copy: Scratch) -> ReleaseResult:
+        def check(copy: Scratch) -> tuple[ReleaseResult, submission.StackSize]:
+            size = submission.size_after(copy.tx, request)
+            if request.services:
+                check_stack_size(request.stack, size.services, size.specs)
             if dry_run:
                 submission.assume_images(copy.tx, request, new_id)
             tried = submission.check_release(copy.tx, release_id, request, new_id, copy.now, memory)
             submission.check_rollback_names(tried.release or Release())
-            return tried
+            return tried, size
 
-        result = await self._run_on_copy(check)
+        def store(tx: Transaction) -> ReleaseResult:
+            return submission.submit_release(tx, release_id, request, new_id, self._clock.now(), memory)
+
+        result, size = await self._run_on_copy(check)
         if dry_run:
             return result
-        result = await self._store_release(release_id, request, memory)
+        result = await self._replicator.update(store, in_thread=size.is_large or _is_large(result))
         await self._take_first_steps(request.stack)
         if result.release is None:
             return result
@@ -54,28 +62,25 @@ class ReleaseCalls(ObjectCalls, RoutingCalls):
             else:
                 stopping.start_services(tx, stack, names, by, new_id, self._clock.now())
 
-        await self._replicator.update(change)
+        await self._replicator.update(change, in_thread=len(services_of(self._store, stack)) > MANY_SERVICES)
 
     async def cancel_release(self, stack: str, by: str = "") -> Release:
         return self._written(Release, await self._replicator.update(lambda tx: steps.cancel_release(tx, stack, by)))
 
-    async def _store_release(self, release_id: str, request: ReleaseRequest, memory: MemoryUse) -> ReleaseResult:
-        """Store each large file in a transaction of its own, and then the release."""
-        stored = []
-        if self._store.get(Release, release_id) is None:
-            for spec in submission.large_files(request):
-                store_file = partial(submission.store_file, spec=spec, ids=new_id, now=self._clock.now())
-                stored.append(await self._replicator.update(store_file))
-        return await self._replicator.update(
-            lambda tx: submission.submit_release(tx, release_id, request, new_id, self._clock.now(), memory, stored)
-        )
-
     async def _take_first_steps(self, stack: str) -> None:
-        """Advance the stack's release until it has to wait."""
+        """Advance the stack's release until it has to wait. Leave a large one to the controller."""
 
         def advance(tx: Transaction) -> bool:
+            release = active_release(tx, stack)
+            if release is None or steps.is_large(release):
+                return False
             return steps.advance(tx, stack, steps.Leader(new_id, self._routing), self._clock.now(), may_expire=False)
 
         with suppress(PyswarmError):  # the release is stored, so the next leader continues it
             while await self._replicator.update(advance):
                 pass
+
+
+def _is_large(tried: ReleaseResult) -> bool:
+    """Return whether the release changes many services. It may remove or restore them, so the stack can be small."""
+    return tried.release is not None and steps.is_large(tried.release)

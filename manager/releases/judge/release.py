@@ -17,6 +17,7 @@ from manager.orchestrator.rollout import DEFAULT_MONITOR
 from manager.orchestrator.update_status import config_of, has_unfinished_revert
 from manager.releases.backups import last_backup_progress
 from manager.releases.judge.exposure import with_waits_for_servers
+from manager.releases.judge.rounds import Rounds
 from manager.releases.judge.service import ServiceJudge
 from manager.releases.one_shots import busy_one_shots
 from manager.releases.plan.changes import GroupChange
@@ -65,7 +66,10 @@ def needs_revert(release: Release, member: ReleasedService, service: Service | N
 class Judge:
     """Judges the services of one release. `view` must not change while an instance is in use."""
 
-    def __init__(self, view: View, release: Release, routing: RoutingStatus, now: int) -> None:
+    def __init__(
+        self, view: View, release: Release, routing: RoutingStatus, now: int, rounds: Rounds | None = None
+    ) -> None:
+        self._rounds = rounds
         self._view = view
         self._release = release
         self._now = now
@@ -95,7 +99,7 @@ class Judge:
         if release.watch is not None and any(change.service == member.name for change in release.watch.changes):
             spec = service.spec  # a user has updated it during the watch, which is no rollback
         if not is_past_watch(release):
-            return ServiceJudge(self._view, release, member, service, spec, self._now).standing(self._routes)
+            return self._with_spec(member, service, spec)
         if is_switching(service) and service.trial and service.trial.step_started_at:  # the old tasks still stand by
             return Standing(Progress.RETIRING)
         return self._while_tasks_stop(service.id)
@@ -106,7 +110,7 @@ class Judge:
         if member.spared:
             return self._in_release(member, service)
         if service is not None and earlier is not None and has_mark(release, service, is_revert=True):
-            standing = ServiceJudge(self._view, release, member, service, earlier, self._now).standing(self._routes)
+            standing = self._with_spec(member, service, earlier)
             stopping = self._while_tasks_stop(service.id)
             if standing.progress is Progress.DONE and stopping.progress is Progress.RETIRING:
                 # Connection pools use the failed tasks until these have stopped.
@@ -117,6 +121,14 @@ class Judge:
                 return Standing(Progress.WAITING, self._awaited_by_added(service))
             return Standing(Progress.WAITING, self._port_holders(earlier))
         return Standing(Progress.REVERTED if earlier is None and service is None else Progress.UNTOUCHED)
+
+    def _with_spec(self, member: ReleasedService, service: Service, spec: ServiceSpec) -> Standing:
+        """Judge a service to which the release or its revert has given `spec`."""
+
+        def judge() -> Standing:
+            return ServiceJudge(self._view, self._release, member, service, spec, self._now).standing(self._routes)
+
+        return judge() if self._rounds is None else self._rounds.standing(self._view, service, judge, self._now)
 
     def _unready_rivals(self, service: Service) -> list[str]:
         """Return the services that cannot take the clients back yet from a renamed service that still serves."""
@@ -229,7 +241,7 @@ class Judge:
         release = self._release
         if release.options.revert == Revert.NEVER or is_first(release):
             return
-        planned = (member.name for member in release.services if member.plan and member.plan.unplaceable)
+        planned = self._members.unplaceable
         yield from (name for name in planned if why_unplaceable(GroupChange(self._view, release, name)))
 
     def _moves_in_outage(self, service: Service | None) -> Iterator[str]:

@@ -252,7 +252,7 @@ class ServiceJudge:
         """Return whether a task has failed that belongs to a renamed service, or that has never opened its port."""
         if self._release.watch is None or self._is_first or self._is_revert:
             return False
-        removes_others = any(item.action == Action.REMOVE for item in self._release.services)
+        removes_others = index_of(self._release).has_removals
         is_renamed = self._member.action == Action.CREATE and removes_others
         is_update = self._member.action != Action.CREATE
         for task in self._view.tasks_of_service(self._service.id):

@@ -12,10 +12,10 @@ import yaml
 from core.errors import InvalidArgument
 from pyswarm.client.compose.yaml_events import events_of
 
-MAX_VALUES = 50_000
+MAX_VALUES = 1_000_000
 """The maximum number of values in a document, with all aliases expanded."""
 MAX_DEPTH = 100
-MAX_LENGTH = 4 << 20
+MAX_LENGTH = 16 << 20
 """The maximum length of a document, in characters. The total length of all values, with aliases expanded, has the same
 limit."""
 

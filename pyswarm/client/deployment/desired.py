@@ -8,6 +8,7 @@ from core.errors import InvalidArgument, PermissionDenied
 from core.host_addresses import PortHolders, with_address
 from core.settings.labels import STACK
 from core.settings.network_options import LAN_DRIVERS, NO_LAN_ADDRESSES
+from core.settings.stacks import check_stack_size
 from core.settings.teams import stack_of
 from pyswarm.client.compose.differences import lost_volumes, short_starts, unexpected_restarts
 from pyswarm.client.compose.document import Table
@@ -82,10 +83,12 @@ def desired_stack(
         raise InvalidArgument(f"invalid stack name: {name!r}")
     if not stack.services:
         raise InvalidArgument("the files describe no services: add the section `services`, or choose a --profile")
+    check_stack_size(name, len(stack.services))
     _check_names(stack, name)
     _check_owner(client, stack, name, intent)
     stack = with_implied_mounts(stack)
     desired, existing = _converted(client, stack, name, options, reporter)
+    _check_size(desired, existing, options.prune)
     _keep_counts(desired.services, existing)
 
     checked = with_placeholder_ids(desired.services)
@@ -144,6 +147,13 @@ def _warn_of_differences(
 def _warn(reporter: Reporter, warnings: Iterable[str]) -> None:
     for warning in warnings:
         reporter.warn_once(warning)
+
+
+def _check_size(desired: DesiredStack, existing: Sequence[api.Service], prune: bool) -> None:
+    """Raise ResourceExhausted if the stack would be too large. The cluster would only say so after the builds."""
+    services = [*desired.services, *([] if prune else _left_over(desired, existing))]
+    text = json.dumps([services, desired.networks, desired.files], separators=(",", ":"))
+    check_stack_size(desired.name, len(services), len(text))
 
 
 def _keep_counts(services: Iterable[api.ServiceSpec], existing: Iterable[api.Service]) -> None:

@@ -7,6 +7,7 @@ from functools import partial
 from typing import TypeVar
 
 from core.clock import SECOND
+from core.limits import MANY_SERVICES
 from core.settings.paths import is_data
 from core.settings.releases import ACTIVE, Action, Cause, Progress, Revert, State
 from pyswarm.client.connection import ApiPath, Client
@@ -31,6 +32,10 @@ from pyswarm.common import api
 _ENDED_BY_USERS = (Cause.CANCELLED, Cause.SUPERSEDED, Cause.CHANGED)
 _UNDER_WAY = (Progress.UPDATING, Progress.WATCHING)
 _IN_REVERT = (Progress.REVERTING, Progress.REVERTED)
+_MAX_DETAILED = 50
+"""The number of services whose tasks are shown at the same time. Each takes further requests."""
+_PAUSE_PER_SERVICE = 0.002
+"""In seconds."""
 T = TypeVar("T")
 
 
@@ -190,7 +195,8 @@ class ReleaseWait:
             if found["State"] not in ACTIVE:
                 break
             if limit and time.monotonic() - begin > limit / SECOND:
-                late = [self._details[item["Name"]] for item in found["Services"] if item.get("Progress") in _UNDER_WAY]
+                busy = [item["Name"] for item in found["Services"] if item.get("Progress") in _UNDER_WAY]
+                late = [self._details[name] for name in busy if name in self._details]
                 reasons = self._retried(partial(_reasons, self._client, late))
                 end = f"Release {found['Number']} continues. {self._advice}"
                 raise OperationFailed("\n".join([not_up(self._stack, limit), *reasons, end]))
@@ -207,8 +213,10 @@ class ReleaseWait:
     def _polls(self, release: api.Release) -> Iterator[api.Release]:
         path = ApiPath[api.Release](path_of(self._stack, f"releases/{release['Number']}"))
         while True:
-            yield self._retried(lambda: self._client.get(path))
-            time.sleep(INTERVAL)
+            found = self._retried(lambda: self._client.get(path))
+            yield found
+            # The daemon judges all services for each response.
+            time.sleep(max(INTERVAL, _PAUSE_PER_SERVICE * len(changed_services(found))))
 
     def _retried(self, call: Callable[[], T]) -> T:
         advice = f"The release continues in the cluster. {self._advice}"
@@ -224,7 +232,7 @@ class ReleaseWait:
             if "Service" in cause and cause["Code"] not in _ENDED_BY_USERS:
                 lines.append(Line(cause["Service"], Progress.FAILED))
             return lines
-        busy = [item for item in items if item["Progress"] in _UNDER_WAY]
+        busy = [item for item in items if item["Progress"] in _UNDER_WAY][:_MAX_DETAILED]
         texts = {item["Name"]: progress_of(item) for item in items}
         texts |= self._detailed_texts(release, busy)
         lines = [Line(name, text) for name, text in texts.items()]
@@ -238,8 +246,7 @@ class ReleaseWait:
         """Read the progress of the busy services' tasks, and return its texts by service name."""
         if not busy:
             return {}
-        services = objects_of(self._client, "services", self._stack)
-        states = with_statuses(self._client, services, self._stack)
+        states = self._states_of(release, [item["Name"] for item in busy])
         texts = {}
         for item in busy:
             detail = self._detail_of(release, item)
@@ -253,6 +260,16 @@ class ReleaseWait:
             elif not detail.done and not detail.error:  # only the leader decides on success and failure
                 texts[detail.name] = detail.text
         return texts
+
+    def _states_of(
+        self, release: api.Release, names: Sequence[str]
+    ) -> dict[str, tuple[api.Service, api.ServiceStatus]]:
+        """Return at least the services `names`, each with its status. Of a large stack, read only these."""
+        if len(release["Services"]) <= MANY_SERVICES:
+            return with_statuses(self._client, objects_of(self._client, "services", self._stack), self._stack)
+        found = self._client.get("/services", {"filters": {"name": names}})  # it also finds longer names
+        services = [service for service in found if service["Spec"]["Name"] in names]
+        return with_statuses(self._client, services) if services else {}
 
     def _detail_of(self, release: api.Release, item: api.ReleasedService) -> ServiceProgress:
         """Return the service's progress, which is kept between polls."""

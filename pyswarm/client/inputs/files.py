@@ -7,7 +7,7 @@ from typing import BinaryIO
 from core.errors import InvalidArgument
 from core.text import decode_text
 
-MAX_PROJECT_FILE = 8 << 20
+MAX_PROJECT_FILE = 32 << 20
 """In bytes, for compose files and env files."""
 _MAX_SIZE = 1 << 20
 """In bytes, for keys, certificates, passwords and the like."""

@@ -18,7 +18,7 @@ from pyswarm.daemon.api.handlers import environments, networks, services, teams
 from pyswarm.daemon.http.audit import note
 from pyswarm.daemon.http.caller import CALLER, WHOLE_VIEW
 from pyswarm.daemon.http.errors import rpc
-from pyswarm.daemon.http.request import control, new_request_id
+from pyswarm.daemon.http.request import control, new_request_id, read_large_body
 from pyswarm.daemon.http.response import done
 from pyswarm.daemon.proxy.handlers import image_in_registry
 from pyswarm.daemon.remote.commands import COMMANDS
@@ -140,7 +140,7 @@ async def look_up_image(request: web.Request) -> web.StreamResponse:
 
 async def check_services(request: web.Request) -> web.Response:
     """Check specs of the user's own services."""
-    body = await read_body(request)
+    body = await read_large_body(request)
     specs = body if isinstance(body, list) else []
     names = [Fields(spec).text("Name") for spec in specs]
     note(request, ",".join(names))

@@ -9,7 +9,7 @@ from aiohttp.typedefs import Handler, Middleware
 from core.errors import DeadlineExceeded, PyswarmError, Unavailable, UnknownOutcome
 from core.late_imports import import_late
 from core.logs import logger
-from pyswarm.common.http import json_response
+from pyswarm.common.http import json_response, too_large_text
 from pyswarm.daemon.api.audit import audited
 from pyswarm.daemon.api.start_endpoints import START_ROUTES, VERSION_ROUTES, router_of
 from pyswarm.daemon.http.errors import ApiError, api_error
@@ -163,4 +163,6 @@ def _naming_hung_disk(node: NodeApi) -> Middleware:
 def _http_message(request: web.Request, error: web.HTTPException) -> str:
     if isinstance(error, web.HTTPNotFound | web.HTTPMethodNotAllowed):
         return f"pyswarm's API does not have the call {request.method} {request.path}"
+    if isinstance(error, web.HTTPRequestEntityTooLarge):
+        return too_large_text(request)
     return error.text or error.reason

@@ -14,13 +14,14 @@ from aiohttp import web
 from core.clock import SECOND
 from core.errors import InvalidArgument, PermissionDenied
 from core.levels import REQUEST_KEY_HEADER
+from core.limits import MAX_STACK_SIZE
 from core.units import format_size
 from pyswarm.common.batch import DEFLATE
 from pyswarm.common.http import parse_json
 from pyswarm.daemon.http.errors import ApiError
 from pyswarm.daemon.http.response import JsonCache
 from pyswarm.daemon.node_api import NodeApi
-from pyswarm.daemon.wire.fields import UINT64_MAX, Fields
+from pyswarm.daemon.wire.fields import UINT64_MAX
 from worker.engine_calls.local_engine import LocalEngine
 
 if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
@@ -28,8 +29,8 @@ if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
 
 MAX_BODY = 3 << 19
 """The maximum size of a body in bytes. A config of 1000 KiB in base64 fits."""
-_MAX_LARGE_BODY = 16 << 20
-"""In bytes. A request of this size still fits into a call to the leader."""
+_MAX_LARGE_BODY = 2 * MAX_STACK_SIZE
+"""In bytes. A client adds digests, logins and the services' order to a stack after it has checked its size."""
 
 
 class Scope(NamedTuple):
@@ -58,6 +59,7 @@ SCOPE: web.RequestKey[Scope] = web.RequestKey("scope")
 """Set by the dispatcher. There is no default, so a request without it reaches nothing."""
 ENGINE_VERSION: web.AppKey[EngineVersion] = web.AppKey("engine_version")
 JSON_CACHE: web.AppKey[JsonCache] = web.AppKey("json_cache")
+_LARGE_BODY: web.RequestKey[object] = web.RequestKey("large_body")
 _MOMENT = re.compile(r"(\d{1,12})(?:\.(\d{1,9}))?", re.ASCII)
 _REQUEST_ID_BYTES = 16
 _FALSE = ("", "0", "no", "false", "none")
@@ -98,11 +100,17 @@ def request_id_of(request: web.Request, content: bytes) -> bytes:
     return digest[:_REQUEST_ID_BYTES]
 
 
-async def read_large_body(request: web.Request, what: str, advice: str) -> Fields:
-    """Return a body that may have all specs of a stack, and may be compressed.
+async def read_large_body(request: web.Request, what: str = "this request", advice: str = "split the stack") -> object:
+    """Return the JSON value of a body that may have all specs of a stack, and may be compressed.
 
     `what` and `advice` are for the error with the status 413.
     """
+    if _LARGE_BODY not in request:  # the handlers for teams read it first
+        request[_LARGE_BODY] = parse_json(await _read_large(request, what, advice), "the request body")
+    return request[_LARGE_BODY]
+
+
+async def _read_large(request: web.Request, what: str, advice: str) -> bytes:
     too_large = ApiError(413, f"{what} can have {format_size(_MAX_LARGE_BODY)}: {advice}")
     try:
         data = await request.clone(client_max_size=_MAX_LARGE_BODY).read()
@@ -115,7 +123,7 @@ async def read_large_body(request: web.Request, what: str, advice: str) -> Field
             raise InvalidArgument(f"the request body is not compressed with {DEFLATE}") from None
     if len(data) > _MAX_LARGE_BODY:
         raise too_large
-    return Fields(parse_json(data, "the request body"))
+    return data
 
 
 def flag(request: web.Request, name: str) -> bool:

@@ -53,8 +53,8 @@ async def test_endless_input_is_refused(pyswarm: PyswarmCli, tmp_path: Path, com
 @pytest.mark.parametrize(
     ("file", "error"),
     [
-        (PROJECT % f", env_file: {ENDLESS}", "it is longer than 8 MiB"),
-        (PROJECT % f", label_file: {ENDLESS}", "it is longer than 8 MiB"),
+        (PROJECT % f", env_file: {ENDLESS}", "it is longer than 32 MiB"),
+        (PROJECT % f", label_file: {ENDLESS}", "it is longer than 32 MiB"),
         (PROJECT % ", secrets: [key]" + f"secrets: {{key: {{file: {ENDLESS}}}}}", "less than 512000 bytes"),
     ],
     ids=["env_file", "label_file", "secret"],

@@ -178,7 +178,7 @@ async def test_malformed_body_is_refused(session, manager, path):
 async def test_too_large_body_is_refused(session, manager):
     async with session.post(f"{BASE}/services/create", data=b" " * (MAX_BODY + 1)) as response:
         assert response.status == 413
-        await refusal(response)
+        assert "/services/create can have at most 1.5MiB: send less" in await refusal(response)
 
 
 @pytest.mark.parametrize(

@@ -169,11 +169,10 @@ async def test_credentials_are_stored_and_kept_but_never_shown(api: Api) -> None
     assert [item.spec.task.container.registry_auth for item in api.cluster.services.values()] == ["e30="]
 
 
-async def test_large_configs_get_entries_of_their_own(api: Api) -> None:
+async def test_large_configs_are_stored_with_their_release(api: Api) -> None:
     data = base64.b64encode(bytes(900_000)).decode()
     configs = [{"Name": f"shop_{number}", "Labels": LABELS, "Data": data} for number in range(3)]
     assert len((await api.post(RELEASES, stack(Configs=configs), 201))["Objects"]) == 5
-    assert "can have 16MiB" in await api.post(RELEASES, stack(Configs=configs * 5), 413)
 
 
 async def test_releases_have_events_and_are_in_snapshots(api: Api, session: Any, after_all_events: int) -> None:

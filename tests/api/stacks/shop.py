@@ -49,10 +49,12 @@ class Shop:
         await self.cluster.write(lambda tx: tx.update(replace(task, status=status)))
 
 
-def large_services() -> dict[str, object]:
+def large_services(count: int) -> dict[str, object]:
+    """Return services of 65 KiB each, which compress badly."""
     random = Random(0)
     return {
-        f"s{n}": {"image": "app", "labels": {"data": b64encode(random.randbytes(50_000)).decode()}} for n in range(20)
+        f"s{n}": {"image": "app", "labels": {"data": b64encode(random.randbytes(50_000)).decode()}}
+        for n in range(count)
     }
 
 

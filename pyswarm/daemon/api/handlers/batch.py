@@ -8,10 +8,12 @@ from aiohttp import web
 from core.errors import InvalidArgument
 from pyswarm.common import api
 from pyswarm.common.http import json_response
+from pyswarm.daemon.api.many_services import compute
 from pyswarm.daemon.http.audit import REFUSED
 from pyswarm.daemon.http.request import flag, read_large_body
 from pyswarm.daemon.http.subrequest import Subrequest
 from pyswarm.daemon.wire.batch import MOST_BYTES, BatchedRead, read_batch
+from pyswarm.daemon.wire.fields import Fields
 
 _AT_ONCE = 25
 _VERSION = re.compile(r"^/v[\d.]+")
@@ -36,7 +38,8 @@ async def serve(request: web.Request) -> web.Response:
     refused. So are further reads after 64 MiB of responses. Their responses are `null`.
     The request can have `Content-Encoding: deflate`, and the response follows `Accept-Encoding`.
     """
-    reads, is_guarded = read_batch(await read_large_body(request, "a batch", "split it"))
+    body = await read_large_body(request, "a batch", "split it")
+    reads, is_guarded = await compute(len(Fields(body).items("Specs")), lambda: read_batch(Fields(body)))
     responses = await _Batch(request, reads).serve(is_guarded)
     response = json_response(responses)
     response.enable_compression()

@@ -6,9 +6,11 @@ from core.model import Service, ServiceSpec
 from core.settings.hazards import HazardCode
 from manager.hazards.judge import hazards_of
 from manager.hazards.proposal import Proposal
-from pyswarm.common.http import json_response, read_body
+from pyswarm.common.http import json_response
+from pyswarm.daemon.api.many_services import compute_on
 from pyswarm.daemon.http.errors import rpc
-from pyswarm.daemon.http.request import control, node_of
+from pyswarm.daemon.http.request import control, node_of, read_large_body
+from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.hazards import read_proposal, show_hazard, valid_specs
 
 _IN_RESPONSES = (HazardCode.SECOND_WRITER, HazardCode.HIDDEN, HazardCode.SPLIT, HazardCode.DELETED)
@@ -24,9 +26,11 @@ async def judge(request: web.Request) -> web.Response:
     make the change. A message about several services comes once for each `Service`.
     """
     cluster = control(request)
-    body = await read_body(request)
+    body = await read_large_body(request)
     view, _ = await rpc(cluster.read_state())
-    return json_response([show_hazard(hazard) for hazard in hazards_of(view, read_proposal(view, body))])
+    count = sum(len(Fields(body).items(key)) for key in ("Services", "Removed", "Stopped"))
+    hazards = await compute_on(view, count, lambda state: list(hazards_of(state, read_proposal(state, body))))
+    return json_response([show_hazard(hazard) for hazard in hazards])
 
 
 def data_warnings(request: web.Request, spec: ServiceSpec, current: Service | None) -> list[str]:

@@ -1,7 +1,7 @@
 """Releases: deployments and rollbacks of whole stacks, which the leader carries out."""
 
 import asyncio
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 
 from aiohttp import web
@@ -9,6 +9,7 @@ from aiohttp import web
 from core.errors import NotFound
 from core.model import Release, ReleaseRequest, Service
 from core.settings.releases import Cause, Outcome, Progress, State
+from core.settings.stacks import check_stack_size
 from manager.control.for_teams import own_findings
 from manager.diagnosis import Finding, in_order, of_task
 from manager.diagnosis.releases import sources_of_errors
@@ -32,7 +33,8 @@ from pyswarm.common import api
 from pyswarm.common.http import json_response
 from pyswarm.common.json_objects import omit_none, omit_zero
 from pyswarm.daemon.api.author import author
-from pyswarm.daemon.api.handlers.services import warnings_about
+from pyswarm.daemon.api.handlers.services import warnings_in
+from pyswarm.daemon.api.many_services import compute, compute_on
 from pyswarm.daemon.api.node_diagnostics import with_diagnostics
 from pyswarm.daemon.findings import routing_of
 from pyswarm.daemon.http.audit import log_change
@@ -48,12 +50,16 @@ from pyswarm.daemon.wire.explanation import show_findings
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.releases import read_deployment, read_rollback, show_object, show_release
 
+_MAX_DIAGNOSED = 50
+"""The number of services for whose problems one request asks the nodes."""
+
 
 async def deploy(request: web.Request) -> web.Response:
     """Check a whole stack, and store it as a release, which the leader then carries out. `dryRun` stores nothing.
 
     The body has the `Services`, each with its `Spec`, and the `Networks`, `Secrets` and `Configs`. The response has
-    the `Outcome` (`created`, `joined` or `unchanged`) and the `Release`. A stack that is too large gets the status 413.
+    the `Outcome` (`created`, `joined` or `unchanged`) and the `Release`.
+    A stack that is [too large](releases.md#limits) gets the status 413.
     With a `TTL` in nanoseconds, the stack is [removed after this time](stacks.md#stacks-that-expire).
     With `Restart` instead of specs, it [restarts](releases.md#restarts) the services named in `Restarted`, or all.
     Under the policy `safe`, each changed or restarted service has a [`Plan`](stacks.md#the-plan-of-a-release).
@@ -87,11 +93,17 @@ async def cancel(request: web.Request) -> web.Response:
 async def list_releases(request: web.Request) -> web.Response:
     """Return the stack's releases, the newest first. `Differs` names the services that have changed since."""
     view, _ = await control(request).read_state()
-    releases = releases_of(view, request.match_info["stack"])
+    stack = request.match_info["stack"]
+    count = max((len(release.services) for release in releases_of(view, stack)), default=0)
+    return json_response(await compute_on(view, count, lambda state: _listed(state, stack)))
+
+
+def _listed(view: View, stack: str) -> list[api.Release]:
+    releases = releases_of(view, stack)
     shown = [_shown(view, release, {}) for release in releases]
     if releases and (differing := differing_services(view, releases[0])):
         shown[0]["Differs"] = differing
-    return json_response(shown)
+    return shown
 
 
 async def inspect(request: web.Request) -> web.Response:
@@ -112,7 +124,9 @@ async def inspect(request: web.Request) -> web.Response:
     standings: Mapping[str, Standing] = {}
     if release is releases[0] and release.state != State.SUCCEEDED:
         whole = request.get(WHOLE_VIEW, view)
-        standings = Judge(whole, whole.get(Release, release.id) or release, routing, now).standings()
+        judged = whole.get(Release, release.id) or release
+        count = len(changed_services(judged))
+        standings = await compute_on(whole, count, lambda state: Judge(state, judged, routing, now).standings())
     elif release.state == State.SUCCEEDED:
         standings = {member.name: Standing(Progress.DONE) for member in changed_services(release)}
     found = {name: _findings(view, release, name, standing, now) for name, standing in standings.items()}
@@ -120,8 +134,15 @@ async def inspect(request: web.Request) -> web.Response:
         found[name] = [*found.get(name, ()), finding]
     if WHOLE_VIEW in request:
         found = {name: own_findings(request[CALLER].rights, items) for name, items in found.items()}
-    parts = await asyncio.gather(*(_progress(request, standings[name], found[name]) for name in standings))
-    shown = _shown(view, release, dict(zip(standings, parts, strict=True)), flag(request, "specs"))
+    with_problems = [name for name in standings if any(item.is_problem for item in found[name])]
+    with_problems.sort(key=lambda name: release.cause is None or name != release.cause.service)
+    diagnosed = set(with_problems[:_MAX_DIAGNOSED])
+    parts = await asyncio.gather(
+        *(_progress(request, standings[name], found[name], name in diagnosed) for name in standings)
+    )
+    details, with_specs = dict(zip(standings, parts, strict=True)), flag(request, "specs")
+    count = len(release.services) if with_specs else 0
+    shown = await compute_on(view, count, lambda state: _shown(state, release, details, with_specs))
     if watch_time := running_watch_time(release, standings):
         shown["WatchTime"] = watch_time
     return json_response(shown)
@@ -131,9 +152,13 @@ async def _submit(request: web.Request, read: Callable[[Fields, str, str], Relea
     cluster = control(request)
     is_dry_run = flag(request, "dryRun")
     by = author(request)
-    fields = await read_large_body(request, "a release's request", "split the stack")
+    stack = request.match_info["stack"]
+    body = await read_large_body(request, "a release's request")
+    fields = Fields(body)
+    count = len(Fields(body).items("Services"))
+    check_stack_size(stack, count)
     request_id = fields.text("RequestID").encode() or new_request_id()
-    wanted = read(fields, request.match_info["stack"], by)
+    wanted = await compute(count, lambda: read(fields, stack, by))
     fields.refuse_others()
     if CALLER in request:  # a client can state any name
         options = replace(wanted.options, client_user=request[CALLER].name, client_host="")
@@ -151,32 +176,40 @@ async def _submit(request: web.Request, read: Callable[[Fields, str, str], Relea
     if release is not None:
         if is_stored:
             log_change(request, release.name, "release", [member.name for member in changed_services(release)])
-        shown = show_release(release, {} if is_dry_run else _repeated_plans(view, release), with_specs=is_dry_run)
+        count = len(release.services)
+        shown = await compute_on(view, count, lambda state: _submitted(state, release, is_dry_run))
         if is_new:
-            warnings = list(dict.fromkeys(_warnings(request, release, before)))
+            warnings = await compute_on(
+                node_of(request).view() or view, count, lambda state: _warnings(state, release, before)
+            )
     outages = dict(result.outages)
     if request.query.get("intent") in ("deploy", "rollback"):
         outages |= result.repeated_outages
-    body: api.ReleaseResult = {
+    response: api.ReleaseResult = {
         "Outcome": result.outcome,
         **omit_zero(Release=shown, Skipped=list(result.skipped)),
         **omit_zero(Outages=outages, Gaps=list(result.gaps)),
         "Objects": [show_object(item) for item in result.objects],
         "Warnings": warnings,
     }
-    return json_response(body, status=201 if is_stored else 200)
+    return json_response(response, status=201 if is_stored else 200)
 
 
-def _repeated_plans(view: View, release: Release) -> dict[str, api.ReleaseProgress]:
-    return {item.name: {"RepeatsPlan": True} for item in release.services if repeats_plan(view, release, item)}
+def _submitted(view: View, release: Release, is_dry_run: bool) -> api.Release:
+    if is_dry_run:
+        return show_release(release, {}, with_specs=True)
+    repeating = (item for item in release.services if repeats_plan(view, release, item))
+    return show_release(release, {item.name: {"RepeatsPlan": True} for item in repeating})
 
 
-def _warnings(request: web.Request, release: Release, before: Mapping[str, Service]) -> Iterator[str]:
+def _warnings(view: View, release: Release, before: Mapping[str, Service]) -> list[str]:
     specs = unpacked(release.specs).wanted
+    found: list[str] = []
     for spec in (specs[member.name] for member in changed_services(release) if member.name in specs):
         current = before.get(spec.name)
         stays_stopped = release.is_rollback and current is not None and current.is_stopped
-        yield from warnings_about(request, spec, current, Service(spec=spec, is_stopped=stays_stopped))
+        found += warnings_in(view, spec, current, Service(spec=spec, is_stopped=stays_stopped))
+    return list(dict.fromkeys(found))
 
 
 def _shown(
@@ -204,11 +237,14 @@ def _findings(view: View, release: Release, name: str, standing: Standing, now: 
     return in_order([*standing.status.findings, *standing.routes])
 
 
-async def _progress(request: web.Request, standing: Standing, findings: Sequence[Finding]) -> api.ReleaseProgress:
+async def _progress(
+    request: web.Request, standing: Standing, findings: Sequence[Finding], may_call_nodes: bool
+) -> api.ReleaseProgress:
     # Clients poll, so only problems are worth a call to a node.
     problems = [item for item in findings if item.is_problem]
-    completed = await with_diagnostics(problems, control(request), node_of(request).streams()) if problems else []
-    shown = show_findings([*completed, *(item for item in findings if not item.is_problem)])
+    if may_call_nodes:
+        problems = await with_diagnostics(problems, control(request), node_of(request).streams())
+    shown = show_findings([*problems, *(item for item in findings if not item.is_problem)])
     counts: api.ReleaseProgress = (
         {"Running": standing.status.done, "Desired": standing.status.total} if standing.status else {}
     )

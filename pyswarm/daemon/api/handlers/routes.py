@@ -19,11 +19,11 @@ from manager.routing.settings import router_of
 from manager.state.store import View
 from manager.validation import validate_service_spec
 from pyswarm.common import api
-from pyswarm.common.http import read_body
 from pyswarm.common.json_objects import omit_zero
+from pyswarm.daemon.api.many_services import compute
 from pyswarm.daemon.findings import routing_of
 from pyswarm.daemon.http.caller import WHOLE_VIEW
-from pyswarm.daemon.http.request import control, filters
+from pyswarm.daemon.http.request import control, filters, read_large_body
 from pyswarm.daemon.http.response import done, list_response
 from pyswarm.daemon.wire.explanation import show_findings
 from pyswarm.daemon.wire.fields import Fields
@@ -104,12 +104,12 @@ async def check(request: web.Request) -> web.Response:
     The body has the specs of the `Services`, the names of the services that would be `Removed`, and the specs of the
     `Secrets` with certificates and passwords.
     """
-    cluster, fields = control(request), Fields(await read_body(request))
-    specs = [read_service_spec(item) for item in fields.items("Services")]
+    cluster, fields = control(request), Fields(await read_large_body(request))
+    items = fields.items("Services")
+    specs = await compute(len(items), lambda: [read_service_spec(item) for item in items])
     removed, secrets = fields.texts("Removed"), [read_secret_spec(item) for item in fields.items("Secrets")]
     fields.refuse_others()
-    for spec in specs:
-        validate_service_spec(spec)
+    await compute(len(specs), lambda: list(map(validate_service_spec, specs)))
     await cluster.check_stack_routes(specs, removed, secrets)
     if any(settings_of(spec).routes for spec in specs):
         await cluster.check_router_image()

@@ -1,5 +1,6 @@
 """Services: Docker's calls, and pyswarm's own calls to check, dry-run and rebalance services."""
 
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import lru_cache
 
@@ -17,6 +18,7 @@ from manager.networks import ambiguous_names
 from manager.networks.fixed_addresses import check_fixed_addresses
 from manager.rules.stopped import start_command
 from manager.scheduler.unknown_keys import warnings_on
+from manager.state.store import View
 from manager.storage.volumes import problems
 from manager.teams import policy
 from manager.transactions.engine_checks import engine_warnings
@@ -29,6 +31,7 @@ from pyswarm.common.json_objects import omit_zero
 from pyswarm.daemon.api.author import author
 from pyswarm.daemon.api.handlers.hazards import data_warnings
 from pyswarm.daemon.api.host_addresses import with_host_addresses
+from pyswarm.daemon.api.many_services import compute, compute_on
 from pyswarm.daemon.api.own_fields import with_no_new_privileges, with_own_fields
 from pyswarm.daemon.api.registry_auth import login_warnings, only_repeats_login, with_credentials
 from pyswarm.daemon.api.sidecar_view import with_main_counts
@@ -40,6 +43,7 @@ from pyswarm.daemon.http.request import (
     filters,
     flag,
     node_of,
+    read_large_body,
     request_id_of,
     version,
 )
@@ -148,7 +152,11 @@ def _with_omitted_fields(request: web.Request, spec: ServiceSpec, body: object, 
 
 def warnings_about(request: web.Request, spec: ServiceSpec, before: Service | None, after: Service) -> list[str]:
     """Return the warnings about a stored spec. There is no read barrier, whose failure would hide the success."""
-    view = node_of(request).view()
+    return warnings_in(node_of(request).view(), spec, before, after)
+
+
+def warnings_in(view: View | None, spec: ServiceSpec, before: Service | None, after: Service) -> list[str]:
+    """Return the warnings about a spec. Without a `view`, leave out those that depend on the cluster."""
     of_cluster = (
         (
             *problems.of_spec(view, spec),
@@ -205,16 +213,27 @@ async def check(request: web.Request) -> web.Response:
     The body is a list of specs. An invalid spec gets the status 400.
     """
     cluster = control(request)
-    body = await read_body(request)
+    body = await read_large_body(request)
     if not isinstance(body, list) or not body:
         raise InvalidArgument("give a list with at least one service")
-    specs = [read_service_spec(item) for item in body]
+    specs = await compute(len(body), lambda: _valid_specs(body))
+    view, _ = await cluster.read_state()
+    warnings = await compute_on(view, len(specs), lambda state: _check_in_cluster(state, specs))
+    return json_response(api.Warnings(Warnings=warnings))
+
+
+def _valid_specs(items: Sequence[object]) -> list[ServiceSpec]:
+    specs = [read_service_spec(item) for item in items]
     for spec in specs:
         try:
             validate_service_spec(spec)
         except InvalidArgument as error:
             raise ServiceRefused(spec.name, error.message) from None
-    view, _ = await cluster.read_state()
+    return specs
+
+
+def _check_in_cluster(view: View, specs: Sequence[ServiceSpec]) -> list[str]:
+    """Raise the error for a spec that the cluster would refuse. Return the warnings."""
     for spec in specs:
         policy.check_service(view, spec)
         check_fixed_addresses(view, spec)
@@ -222,8 +241,7 @@ async def check(request: web.Request) -> web.Response:
     unlikely = (text for spec in specs for text in unlikely_values(spec))
     protocols = (text for spec in specs for text in protocol_warnings(view, spec, view.service_by_name(spec.name)))
     skips = (finding.message for spec in specs for finding in of_platforms(view, Service(spec=spec)))
-    warnings = [*ambiguous_names.of_specs(view, specs), *engine_warnings(view, specs), *unlikely, *protocols, *skips]
-    return json_response(api.Warnings(Warnings=warnings))
+    return [*ambiguous_names.of_specs(view, specs), *engine_warnings(view, specs), *unlikely, *protocols, *skips]
 
 
 async def dry_run(request: web.Request) -> web.Response:

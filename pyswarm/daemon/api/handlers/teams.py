@@ -12,9 +12,10 @@ from manager.teams.quota import usage_of
 from manager.teams.review import default_limits, objections
 from manager.teams.teams import objects_of
 from pyswarm.common import api
-from pyswarm.common.http import json_response, read_body
+from pyswarm.common.http import json_response
+from pyswarm.daemon.api.many_services import compute, compute_on
 from pyswarm.daemon.http.audit import record
-from pyswarm.daemon.http.request import control
+from pyswarm.daemon.http.request import control, read_large_body
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.networks import read_network_spec
 from pyswarm.daemon.wire.service import read_service_spec
@@ -44,8 +45,9 @@ async def review(request: web.Request) -> web.Response:
     """
     stack = request.match_info["stack"]
     view, _ = await control(request).read_state()
-    fields = Fields(await read_body(request))
-    services = [read_service_spec(item) for item in fields.items("Services")]
+    fields = Fields(await read_large_body(request))
+    items = fields.items("Services")
+    services = await compute(len(items), lambda: [read_service_spec(item) for item in items])
     networks = [read_network_spec(item) for item in fields.items("Networks")]
     fields.refuse_others()
     if not services:
@@ -53,7 +55,8 @@ async def review(request: web.Request) -> web.Response:
     team = team_of(view, stack)
     if team is None:
         return json_response(api.PolicyReview(Team="", Refusals=[], DefaultLimits={}))
-    refusals = [show_objection(item) for item in objections(view, team, stack, services, networks)]
+    found = await compute_on(view, len(items), lambda state: list(objections(state, team, stack, services, networks)))
+    refusals = [show_objection(item) for item in found]
     if refusals and "intent" in request.query:
         record(request, 403)
     limits = {name: show_limits(item) for name, item in default_limits(team.spec, services).items()}

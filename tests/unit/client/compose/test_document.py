@@ -147,12 +147,12 @@ def test_repeated_aliases_are_limited():
 
 
 def test_length_is_limited():
-    with pytest.raises(StackError, match="the file is longer than 4 MiB"):
+    with pytest.raises(StackError, match="the file is longer than 16 MiB"):
         first("#" * (MAX_LENGTH + 1), "stack.yml")
 
 
 def test_length_of_repeated_aliases_is_limited():
     text = "x" * (MAX_LENGTH // 10)
     first(f"a: &a {text}\nb: [{'*a, ' * 8}]", "stack.yml")
-    with pytest.raises(StackError, match=r"stack\.yml:1: the values are longer than 4 MiB, repeated aliases included"):
+    with pytest.raises(StackError, match=r"stack\.yml:1: the values are longer than 16 MiB, repeated aliases included"):
         first(f"a: &a {text}\nb: [{'*a, ' * 10}]", "stack.yml")

@@ -53,7 +53,7 @@ def test_malformed_line_is_refused_with_its_number(line, message):
 
 
 def test_values_that_double_themselves_are_limited():
-    with pytest.raises(StackError, match="longer than 4 MiB"):
+    with pytest.raises(StackError, match="longer than 16 MiB"):
         values("A=a\n" + "A=$A$A\n" * 60)
 
 

@@ -88,5 +88,5 @@ def test_number_of_variables_is_limited():
 
 
 def test_total_length_of_the_values_is_limited():
-    with pytest.raises(StackError, match=r"stack\.yml:2: b: the values of the file's variables are longer than 4 MiB"):
+    with pytest.raises(StackError, match=r"stack\.yml:2: b: the values of the file's variables are longer than 16 MiB"):
         interpolated("a: $LONG\nb: $LONG$LONG", LONG="x" * (MAX_LENGTH // 2))

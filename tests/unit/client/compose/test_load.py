@@ -51,7 +51,7 @@ def test_unreadable_files_are_refused(folder):
     (folder / "image.yml").write_bytes(b"\x89PNG\r\n\x1a\n\xff")
     (folder / "long.yml").write_bytes(b"#" * (2 * MAX_LENGTH + 1))
     refused(r"cannot read image\.yml: it is not UTF-8 text", "image.yml")
-    refused(r"cannot read long\.yml: it is longer than 8 MiB", "long.yml")
+    refused(r"cannot read long\.yml: it is longer than 32 MiB", "long.yml")
     refused(r"cannot read nosuch\.yml: No such file", "nosuch.yml")
     refused(r"cannot read \.: Is a directory", ".")
 

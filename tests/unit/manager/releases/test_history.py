@@ -5,9 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from core.errors import FailedPrecondition, InvalidArgument, ResourceExhausted
+from core.errors import FailedPrecondition, InvalidArgument
 from core.model import (
-    ConfigSpec,
     EndpointSpec,
     FileTarget,
     PortConfig,
@@ -17,7 +16,7 @@ from core.model import (
     SecretSpec,
     TaskState,
 )
-from core.settings.labels import STACK, STACK_RECORD
+from core.settings.labels import STACK
 from core.settings.releases import Outcome, Revert, State
 from manager.rules.releases import releases_of
 from manager.transactions import secrets_and_configs
@@ -159,14 +158,6 @@ def test_new_stack_with_the_same_name_inherits_nothing() -> None:
     assert len(shop.store.all(Release)) == 1
 
 
-def test_release_deletes_the_record_of_earlier_clients() -> None:
-    shop = Shop()
-    record = ConfigSpec(f"shop{STACK_RECORD}", {STACK: "shop"}, b"x")
-    shop.write(lambda tx: secrets_and_configs.create(tx, "record", record))
-    deploy_version(shop, 1)
-    assert list(shop.store.configs()) == []
-
-
 def test_refused_stack_changes_nothing() -> None:
     shop, endpoint = Shop(), EndpointSpec(ports=(PortConfig(target_port=80, published_port=8080),))
     shop.create(replace(server("other", "o:1", endpoint=endpoint), labels={}))
@@ -197,7 +188,7 @@ def test_release_of_fifty_services_is_written_at_most_five_times() -> None:
 
 
 @pytest.mark.slow
-def test_largest_release_fits_into_the_log_and_a_larger_one_is_refused() -> None:
+def test_updates_of_a_release_and_its_services_fit_into_single_entries() -> None:
     shop, rng = Shop(), random.Random(1)
 
     def stack(count: int, image: str):
@@ -205,8 +196,6 @@ def test_largest_release_fits_into_the_log_and_a_larger_one_is_refused() -> None
             with_container(server(f"s{n}", image, 0), env=(f"A={rng.randbytes(20_000).hex()}",)) for n in range(count)
         ]
 
-    with pytest.raises(ResourceExhausted, match=r"after compression, and a release can have 900KiB: split the stack"):
-        shop.send(*stack(41, "web:1"))
     assert shop.deploy(*stack(19, "web:1"), server("z", "z:1")).state == State.SUCCEEDED
     assert shop.deploy(*stack(19, "web:2"), server("z", "fails:3")).state == State.REVERTED
     assert len(release_of(shop, 2).specs) > 800 << 10

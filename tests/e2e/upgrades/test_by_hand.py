@@ -20,7 +20,7 @@ from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
 MANAGERS = ("m1", "m2", "m3")
-NODE, HIDDEN_NODE = "/var/lib/pyswarm/node.json", "/var/lib/node.json"
+NODE, HIDDEN_NODE = "/var/lib/pyswarm/node.json", "/var/lib/pyswarm/node.hidden"
 """Without this file, a host boots without a daemon. It would start this version."""
 OLD_SECONDS = 620 if os.environ.get("PYSWARM_TEST_LONG") else 20
 """For so long, one worker keeps the last release. The long time exceeds a release's limit without progress."""

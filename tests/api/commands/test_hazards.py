@@ -330,12 +330,6 @@ async def test_shallow_clone_is_recognized_by_its_remote(pyswarm, agents, tmp_pa
         assert (result.exit, bool(result.stderr)) == (code, bool(code))
 
 
-async def test_cluster_with_an_earlier_manager_stores_no_origin(stack, cluster):
-    await cluster.write(lambda tx: tx.update(replace(cluster.cluster, level=6)))
-    await stack("deploy", SHOP)
-    assert [release.options.origin for release in cluster.store.all(Release)] == [None]
-
-
 @pytest.mark.parametrize("error", [NotFound, PermissionDenied])
 async def test_failed_check_ends_the_command(shop, pyswarm, cluster, monkeypatch, error):
     def refuse(*_):

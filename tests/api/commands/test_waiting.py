@@ -9,7 +9,7 @@ import pytest
 
 from core.errors import Unavailable
 from core.model import LogBlock, LogLine, PortError
-from core.settings.port_handover import STILL_BOUND, TAKEN_OVER
+from core.settings.port_handover import STILL_BOUND, TAKEN_OVER, Takeover
 from pyswarm.client.migration.handover import are_free, takeover_on
 from tests.support.commands.docker_cli import DockerCli
 from tests.support.commands.pyswarm_cli import COMMAND, PyswarmCli
@@ -79,11 +79,15 @@ async def test_create_redraws_progress_bars_on_a_terminal(pyswarm, cluster):
     assert drawn.splitlines()[-1] == f"verify: Service {service_id} converged"
 
 
-@pytest.mark.parametrize(("message", "is_free"), [(TAKEN_OVER, True), (STILL_BOUND, False)])
-async def test_node_shows_how_far_it_has_taken_over_a_services_ports(pyswarm, cluster, message, is_free):
+@pytest.mark.parametrize(
+    ("message", "takeover", "is_free"), [(TAKEN_OVER, Takeover.DONE, True), (STILL_BOUND, Takeover.STILL_BOUND, False)]
+)
+async def test_node_shows_how_far_it_has_taken_over_a_services_ports(pyswarm, cluster, message, takeover, is_free):
     def report(tx):
         node = next(node for node in tx.nodes() if node.description.hostname == "vm2")
-        tx.update(replace(node, port_errors=(PortError(81, "it is in use"), PortError(8080, message))))
+        tx.update(
+            replace(node, port_errors=(PortError(81, "it is in use"), PortError(8080, message, takeover=takeover)))
+        )
 
     await cluster.write(report)
     await pyswarm("service", "create", "--detach", "--name", "web", "--publish", "8080:80", "busybox")

@@ -16,6 +16,7 @@ from pyswarm.dashboard.views.pages import read_page, reads_for, view_of
 from pyswarm.dashboard.views.parts import Context
 from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.data import dashboard_data
+from tests.support.memory.agent_codes import with_code
 from tests.support.memory.memory_cluster import MemoryCluster
 
 NAME = "shop_web"
@@ -83,7 +84,7 @@ class Breakage:
         now = self.cluster.clock.now()
         container = None if state is TaskState.REJECTED else ContainerStatus("c" * 64, exit_code=exit_code)
         status = TaskStatus(now, state, "started", error, container, started_at=now - after * SECOND)
-        tx.update(replace(task, status=status))
+        tx.update(replace(task, status=with_code(status)))
         self.cluster.lines.append(LogLine(task.service_id, task.node_id, task.id, now, data=b"cannot reach db\n"))
 
     def _report_broken(self, tx: Transaction, task: Task, state: TaskState, now: int) -> None:

@@ -9,6 +9,7 @@ from core.settings.ready import START_PERIOD
 from manager.diagnosis import Code, Severity, of_service, of_task, status_of
 from manager.diagnosis.releases import suspected_release
 from manager.orchestrator.start_conditions import has_completed
+from tests.support.memory.agent_codes import with_code
 from tests.support.memory.releases import server
 from tests.support.memory.site_specs import web, with_task
 from tests.support.memory.stalling import three_nodes
@@ -23,7 +24,7 @@ def end_db(site, code=0, was_interrupted=True, cause=""):
     error = f"task: non-zero exit ({code}){cause}" if code else ""
     container = ContainerStatus(exit_code=code, was_interrupted=was_interrupted)
     status = replace(task.status, timestamp=site.now, state=state, err=error, container=container)
-    site.report_status(task.node_id, task.id, status)
+    site.report_status(task.node_id, task.id, with_code(status))
     return site.task(task.id)
 
 

@@ -23,6 +23,7 @@ from core.model import (
     RunOptions,
     ServiceMode,
     Shortage,
+    StatusCode,
     TaskState,
     TaskStatus,
     VolumeAction,
@@ -183,7 +184,9 @@ def kill_for_memory(cluster: Watched, service_id: str) -> str:
     """Let the kernel kill the service's task after a long run. Return the task's node."""
     cluster.wait(600)
     task = cluster.only_task(service_id)
-    status = TaskStatus(cluster.now, TaskState.FAILED, err=f"task: non-zero exit (137): {OUT_OF_MEMORY}")
+    status = TaskStatus(
+        cluster.now, TaskState.FAILED, err=f"task: non-zero exit (137): {OUT_OF_MEMORY}", code=StatusCode.OUT_OF_MEMORY
+    )
     cluster.report_status(task.node_id, task.id, replace(status, started_at=cluster.now - 600 * SECOND))
     cluster.wait(10)
     cluster.follow()

@@ -26,6 +26,7 @@ from core.model import (
     TaskStatus,
 )
 from manager.state.store import Transaction
+from tests.support.memory.agent_codes import with_code
 from tests.support.memory.control_world import ControlWorld
 from tests.support.memory.explaining import create, put
 
@@ -49,7 +50,8 @@ async def fail(
     await world.add_task(name, service, f"id-{node}", desired=TaskState.SHUTDOWN)
 
     def end(tx: Transaction) -> None:
-        tx.update(replace(tx.task(name), status=TaskStatus(world.clock.now() + ahead, state, "preparing", err)))
+        status = TaskStatus(world.clock.now() + ahead, state, "preparing", err)
+        tx.update(replace(tx.task(name), status=with_code(status)))
 
     await world.change(end)
 

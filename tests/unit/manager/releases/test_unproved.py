@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from core.model import Availability, NodeSpec, Shortage, TaskState
+from core.model import Availability, NodeSpec, Shortage, StatusCode, TaskState
 from core.settings.ready import START_PERIOD
 from core.settings.releases import Cause, State
 from manager.diagnosis.kills import of_memory_kills
@@ -84,7 +84,7 @@ def kill(site: Site, image: str) -> None:
     task = next(task for task in site.store.tasks() if task.spec.container.image == image and is_live(task))
     error = str(ExitError(137, "its node ran out of memory (OOM)"))
     status = replace(task.status, timestamp=site.now, state=TaskState.FAILED, err=error, shortage=Shortage.MEMORY)
-    site.report_status(task.node_id, task.id, replace(status, is_host_oom=True))
+    site.report_status(task.node_id, task.id, replace(status, is_host_oom=True, code=StatusCode.OUT_OF_MEMORY))
 
 
 def test_kill_of_a_new_task_fails_the_release_with_this_cause():

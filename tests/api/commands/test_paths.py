@@ -7,6 +7,7 @@ from core.model import NodeState, NodeStatus
 from core.settings.labels import STACK
 from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.memory.memory_cluster import MemoryCluster
+from tests.support.waiting import eventually
 
 
 async def test_history_and_stack_rm_name_the_home(pyswarm: PyswarmCli, cluster: MemoryCluster):
@@ -18,6 +19,7 @@ async def test_history_and_stack_rm_name_the_home(pyswarm: PyswarmCli, cluster: 
     await pyswarm("service", "create", "-d", "--no-resolve-image", "--replicas", "0", *flags, "busybox")
     await pyswarm("path", "adopt", "/srv/data", "--node", "w1")
     await pyswarm("service", "scale", "-d", "shop_db=1")
+    await eventually("the task is on w1", lambda: list(cluster.store.tasks_of_node(home.id)))
     await cluster.write(lambda tx: tx.update(replace(tx.node(home.id), status=NodeStatus(NodeState.DOWN))))
     found = json.loads((await pyswarm("service", "history", "--since", "1", "--format", "json", "shop_db")).stdout)
     assert [event["Details"] for event in found["Events"] if event["Event"] in ("folder", "waiting")] == [

@@ -8,6 +8,7 @@ from core.clock import SECOND
 from core.docker.image_cache import is_replaceable
 from core.model import Availability, Image, ImageHolder, ImageSpec, Node, NodeState, Role
 from manager.images.cache import is_private
+from manager.rules.nodes import follows_orders, is_outdated
 from manager.state.store import PENDING, View
 
 COPIES = 3
@@ -31,8 +32,12 @@ def is_up(node: Node | None) -> bool:
     return node is not None and has_connected(node) and node.status.state is not NodeState.DOWN
 
 
+def _can_copy(node: Node | None) -> bool:
+    return is_up(node) and not is_outdated(node)
+
+
 def is_candidate(node: Node) -> bool:
-    return has_connected(node) and node.status.state is NodeState.READY
+    return has_connected(node) and follows_orders(node)
 
 
 def copies_of(view: View, image: Image) -> list[ImageHolder]:
@@ -43,7 +48,7 @@ def copies_of(view: View, image: Image) -> list[ImageHolder]:
 def copying(view: View, image: Image) -> list[ImageHolder]:
     """Return the holders that are expected to complete their copies."""
     waiting = (holder for holder in image.holders if not holder.is_complete and not holder.error)
-    return [holder for holder in waiting if is_up(view.node(holder.node_id))]
+    return [holder for holder in waiting if _can_copy(view.node(holder.node_id))]
 
 
 def has_last_copy(view: View, image: Image, node_id: str) -> bool:
@@ -86,7 +91,7 @@ def wanted_copies(view: View, image: Image) -> int:
 
 def first_copies(view: View) -> int:
     """Return how many copies a push waits for."""
-    return max(1, len(list(islice(filter(is_up, view.nodes()), FIRST_COPIES))))
+    return max(1, len(list(islice(filter(_can_copy, view.nodes()), FIRST_COPIES))))
 
 
 def next_holders(view: View, image: Image, now: int) -> tuple[ImageHolder, ...]:

@@ -50,6 +50,11 @@ def is_outdated(node: Node | None) -> bool:
     return node is not None and node.other_version_since > 0 and not is_lost(node)
 
 
+def follows_orders(node: Node) -> bool:
+    """Return whether the node now gets orders about volumes, paths and images, and reports on them."""
+    return node.status.state is NodeState.READY and not is_outdated(node)
+
+
 def applies_changes(node: Node | None) -> bool:
     """Return whether the node will apply and confirm a change of ports, networks or routes, if it still runs."""
     return not is_lost(node) and not is_outdated(node)

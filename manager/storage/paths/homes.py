@@ -8,7 +8,7 @@ from pathlib import PurePosixPath
 from core.model import HostPath, Node, NodeState, PathKind, PathState, Volume
 from core.model.paths import is_lost, is_same
 from core.settings.paths import holds_data, may_be_created
-from manager.rules.nodes import hostname_of, is_usable
+from manager.rules.nodes import follows_orders, hostname_of, is_usable
 from manager.rules.paths import Use, state_on, tasks_using, uses_of
 from manager.rules.tasks import is_live, satisfies
 from manager.state.store import View
@@ -22,7 +22,7 @@ def decide(view: View, path: HostPath, uses: Sequence[Use]) -> HostPath:
     """Return the path with what follows from the nodes' reports. `uses` must not be empty."""
     states = {node.id: state for node in view.nodes() if (state := state_on(node, path)) is not None}
     silent = [node for node in view.nodes() if node.id not in states and node.description is not None]
-    if not path.is_checked and any(node.status.state is NodeState.READY for node in silent):
+    if not path.is_checked and any(map(follows_orders, silent)):
         return path
     is_first = not path.is_checked
     is_complete = not silent and all(state.kind is not PathKind.UNKNOWN for state in states.values())

@@ -6,7 +6,7 @@ from core.clock import SECOND
 from core.ids import IdSource
 from core.model import BackupCheck, Node, NodeState, Role, Volume, VolumeJobKind
 from core.settings.volumes import RESTIC, settings_of
-from manager.rules.nodes import has_feature, hostname_of
+from manager.rules.nodes import follows_orders, has_feature, hostname_of
 from manager.state.store import View
 from manager.storage.volumes.homes import is_checked
 from manager.storage.volumes.runs import FIRST_RETRY, why_no_target
@@ -78,4 +78,4 @@ def _is_manager(node: Node) -> bool:
 
 
 def _can_check(node: Node) -> bool:
-    return node.status.state is NodeState.READY and has_feature(node, RESTIC)
+    return follows_orders(node) and has_feature(node, RESTIC)

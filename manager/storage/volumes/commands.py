@@ -23,7 +23,7 @@ from core.model.volumes import LATEST, STANDBY
 from core.settings.volumes import RESTIC, RSYNC, check_labels, check_name, is_name, parse_min_keep, settings_of
 from manager.rules import members
 from manager.rules.bindings import claimants, policy_of, present, users_of
-from manager.rules.nodes import hostname_of, is_usable
+from manager.rules.nodes import follows_orders, hostname_of, is_usable
 from manager.rules.tasks import is_dead, is_live
 from manager.rules.teams import team_of
 from manager.state.store import Transaction, View, lookup
@@ -237,11 +237,12 @@ def _remove(tx: Transaction, request: _Request) -> None:
         listed = ", ".join(service.spec.name for service in users)
         raise FailedPrecondition(f"volume {name} is in use by {listed}: remove it from the services first")
     nodes = {node.id: node for node in (*tx.find(Node, "volume", name), tx.node(volume.node_id)) if node is not None}
-    able = [node for node in nodes.values() if node.status.state is NodeState.READY]
+    able = [node for node in nodes.values() if follows_orders(node)]
     if len(able) < len(nodes) and not command.force:
         listed = ", ".join(sorted(hostname_of(node) for node in nodes.values() if node not in able))
         raise FailedPrecondition(
-            f"volume {name} has data on {listed}, which is not ready. Add --force to leave the data there"
+            f"volume {name} has data on {listed}, which is not ready or runs another version of pyswarm. "
+            "Add --force to leave the data there"
         )
     if any(not is_dead(task) and tx.node(task.node_id) in able for task in claimants(tx, volume)):
         raise FailedPrecondition(f"a task that uses volume {name} is still stopping: try again in a moment")

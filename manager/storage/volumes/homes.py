@@ -9,7 +9,6 @@ from core.model import (
     LocalState,
     LocalVolume,
     Node,
-    NodeState,
     Service,
     Task,
     TaskState,
@@ -20,7 +19,7 @@ from core.model import (
 )
 from core.settings.volumes import BackupState, Policy
 from manager.rules.bindings import Binding, present, slots_using, tasks_using
-from manager.rules.nodes import hostname_of, is_usable
+from manager.rules.nodes import follows_orders, hostname_of, is_usable
 from manager.rules.tasks import in_order, is_live, was_rejected_by_manager
 from manager.state.store import View
 
@@ -59,7 +58,7 @@ def search(view: View, service: Service, binding: Binding) -> Found:
         home, *others = _nodes(view, [running[0][0], *writers])
         return Found(home, tuple(others))
     for node in view.nodes():
-        if node.volumes is None and node.status.state is NodeState.READY:
+        if node.volumes is None and follows_orders(node):
             return Found(silent=node)
     # If a node that is not ready has never reported its volumes, only the task history shows that it has one.
     recent = _nodes(view, list(reversed(in_order(task for task, _ in started))))

@@ -10,7 +10,6 @@ from core.ids import IdSource
 from core.model import (
     BackupTarget,
     Node,
-    NodeState,
     TaskState,
     Volume,
     VolumeJobKind,
@@ -25,7 +24,7 @@ from core.settings.volumes import BACKUP_MODE, RESTIC, RSYNC, BackupPlan, Standb
 from core.units import parse_duration
 from manager.rules import members
 from manager.rules.bindings import claimants
-from manager.rules.nodes import hostname_of, is_lost, is_usable, must_leave, name_of_node
+from manager.rules.nodes import follows_orders, hostname_of, is_lost, is_usable, must_leave, name_of_node
 from manager.rules.tasks import is_live
 from manager.rules.teams import is_open_to
 from manager.state.store import Transaction, View, lookup
@@ -324,7 +323,7 @@ def finished(runs: VolumeRuns, status: VolumeJobStatus, now: int) -> VolumeRuns:
 def can_run(view: View, volume: Volume) -> bool:
     """Return whether the home can copy the volume now."""
     home = view.node(volume.node_id)
-    is_ready = home is not None and home.status.state is NodeState.READY
+    is_ready = home is not None and follows_orders(home)
     return is_ready and volume.is_installed and not is_missing(view, volume) and not is_busy(volume)
 
 

@@ -5,6 +5,7 @@ from dataclasses import replace
 from core.ids import IdSource
 from core.model import NodeState, Volume, VolumeRemoval
 from core.model.volumes import STANDBY
+from manager.rules.nodes import follows_orders
 from manager.state.store import View
 from manager.storage.volumes import advice
 from manager.storage.volumes.runs import can_run
@@ -26,5 +27,5 @@ def without_outdated(view: View, volume: Volume, ids: IdSource) -> Volume:
     (holder, newest), *older = copies
     if holder.id != runs.place or holder.status.state is not NodeState.READY or newest.at < runs.data_at:
         return volume
-    ready = [node for node, _ in older if node.status.state is NodeState.READY]
+    ready = [node for node, _ in older if follows_orders(node)]
     return replace(volume, removals=tuple(VolumeRemoval(ids(), node.id, STANDBY) for node in ready))

@@ -23,7 +23,16 @@ from core.settings.volumes import RSYNC
 from manager.rules import members
 from manager.rules.bindings import claimants, leaves_with_drain, moving_together, tasks_using, users_of
 from manager.rules.mounts import mounted_by
-from manager.rules.nodes import has_feature, hostname_of, is_lost, is_usable, may_return_soon, name_of_node
+from manager.rules.nodes import (
+    OTHER_VERSION,
+    has_feature,
+    hostname_of,
+    is_lost,
+    is_outdated,
+    is_usable,
+    may_return_soon,
+    name_of_node,
+)
 from manager.rules.tasks import example_task, is_dead, is_live
 from manager.rules.teams import is_open_to
 from manager.scheduler.fits import objections_on
@@ -158,6 +167,8 @@ def _why_immovable(view: View, volume: Volume) -> str:
         return f"volume {name} has no data that could move"
     if home is None or home.status.state is NodeState.DOWN or is_missing(view, volume):
         return advice.on_obstacle(view, volume, advice.obstacle_of(view, volume))
+    if is_outdated(home):
+        return f"{volume.hostname} cannot send volume {name}, because {OTHER_VERSION}: run `pyswarm node upgrade`"
     if lacks := missing_feature(home, RSYNC):
         return f"{volume.hostname} cannot send volume {name}: {lacks}"
     if not volume.is_installed:
@@ -214,6 +225,8 @@ def why_unsuitable(view: View, volumes: Sequence[Volume], node: Node, feature: s
     """Return the first reason why the node cannot receive these volumes; empty if it can."""
     if node.status.state is not NodeState.READY:
         return "it is not ready"
+    if is_outdated(node):
+        return OTHER_VERSION
     if not is_usable(node):
         return f"its availability is {node.spec.availability.name.lower()}"
     if lacks := missing_feature(node, feature):

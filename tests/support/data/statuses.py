@@ -20,6 +20,8 @@ from core.model import (
     TaskSpec,
     TaskState,
     TaskStatus,
+    UpdateDetails,
+    UpdateFailure,
     UpdateState,
     UpdateStatus,
 )
@@ -83,6 +85,12 @@ def _service(service: Json) -> Service:
     return Service(
         service["ID"],
         spec=spec,
-        update_status=update and UpdateStatus(UpdateState[update["State"].upper()], message=update.get("Message", "")),
+        update_status=update and _update_status(update),
         job_status=job and JobStatus(job["JobIteration"].get("Index", 0)),
     )
+
+
+def _update_status(update: Json) -> UpdateStatus:
+    state, message = UpdateState[update["State"].upper()], update.get("Message", "")
+    failure = UpdateFailure(message, "failed-task") if "due to failure" in message else None
+    return UpdateStatus(state, message=message, details=UpdateDetails(message, failure))

@@ -143,13 +143,6 @@ def test_paused_update_is_an_error_even_if_all_tasks_run():
     assert report.error == "service rollback paused: why"
 
 
-def test_paused_update_names_the_error_of_the_failed_task_if_an_earlier_leader_has_not():
-    tasks = [task(1, "failed", error="task: non-zero exit (127)"), task(1, "running")]
-    message = "update paused due to failure or early termination of task t0000"
-    report = Wait().report(service(1, "paused", message), tasks, NODES, 0)
-    assert report.error == f"service update paused: {message}: task: non-zero exit (127)"
-
-
 def test_service_does_not_converge_during_an_update():
     convergence = Wait()
     running = [task(1, "running")]

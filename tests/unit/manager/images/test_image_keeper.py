@@ -29,7 +29,7 @@ from core.settings.labels import STACK, STACK_RECORD
 from manager.diagnosis import Code, Severity, of_service
 from manager.images import catalog
 from manager.images.findings import problem_of
-from manager.images.holders import MAX_FAILED
+from manager.images.holders import MAX_FAILED, first_copies
 from manager.images.keeper import CLEAN_UP_DELAY
 from manager.images.orders import order_for, record_status
 from manager.images.usage import users_by_image
@@ -55,6 +55,15 @@ def test_holders_of_an_earlier_build_are_preferred():
     cluster.copied(cluster.push(1))
     cluster.add("a")
     assert cluster.holders(cluster.push(2)) == "m1 x y"
+
+
+def test_node_of_another_version_holds_copies_only_after_its_upgrade():
+    cluster = ImageCluster("m1 old")
+    cluster.change_node("old", other_version_since=1)
+    image = cluster.push()
+    assert (cluster.holders(image), first_copies(cluster.store)) == ("m1", 1)
+    cluster.change_node("old", other_version_since=0)
+    assert (cluster.holders(image), first_copies(cluster.store)) == ("m1 old", 2)
 
 
 def test_down_and_drained_workers_are_avoided():

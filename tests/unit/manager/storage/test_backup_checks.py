@@ -40,6 +40,21 @@ def state(cluster):
     return backup_state(cluster.volume())
 
 
+def test_node_of_another_version_reads_no_backup(cluster):
+    cluster.change_node("b", other_version_since=1)
+    back_up(cluster)
+    assert readers(cluster) == ["c"]
+
+
+def test_home_of_another_version_makes_its_backup_after_its_upgrade(cluster):
+    back_up(cluster)
+    cluster.change_node("a", other_version_since=1)
+    cluster.wait(2 * 24 * 3600)
+    assert not cluster.volume().backup.run_id
+    cluster.change_node("a", other_version_since=0)
+    assert cluster.volume().backup.run_id
+
+
 def test_backup_that_no_other_node_finds_does_not_count_until_one_reads_it(cluster):
     back_up(cluster)
     assert state(cluster) is BackupState.UNCHECKED

@@ -72,7 +72,7 @@ class Hosts(SmallCluster):
             self.settle()
             down = [node.id for node in self.store.nodes() if node.status.state is NodeState.DOWN]
             for node in list(self.store.nodes()):
-                if node.id not in down:
+                if node.id not in down and not node.other_version_since:
                     self._report_paths(node.id)
             self.run_agents(without=down)
             self.wait(6)
@@ -147,6 +147,17 @@ def test_replicas_spread_over_the_nodes_that_have_the_path(hosts: Hosts) -> None
     hosts.put("ac", FULL)
     hosts.put("b", EMPTY)
     assert hosts.places(hosts.deploy(mounting(DATA, replicas=4, read_only=True))) == "aacc"
+
+
+def test_node_of_another_version_delays_only_the_creation_of_a_folder(hosts: Hosts) -> None:
+    hosts.change_node("c", other_version_since=1)
+    hosts.put("a", FULL, "/srv/other")
+    assert hosts.places(hosts.deploy(replace(mounting("/srv/other", read_only=True), name="reader"))) == "a"
+    service = hosts.deploy(mounting(DATA))
+    assert f"c does not report whether it has {DATA}" in hosts.explain(service)
+    hosts.change_node("c", other_version_since=0)
+    hosts.run()
+    assert hosts.places(service) == "b"
 
 
 def test_missing_folder_is_created_only_on_the_node_of_the_project(hosts: Hosts) -> None:

@@ -13,6 +13,7 @@ from core.model import (
     CopyKind,
     Node,
     NodeState,
+    NodeStatus,
     NodeVolumes,
     Placement,
     RestartCondition,
@@ -95,6 +96,15 @@ def test_failed_move_starts_the_task_on_the_source_again(cluster, fault):
     assert ("the move of volume data has failed" in cluster.problems(db)) is (fault != "cancel")
     cluster.command(VolumeAction.CANCEL)
     assert cluster.problems(db) == ""
+
+
+@pytest.mark.parametrize("is_home", [False, True])
+def test_move_between_versions_is_refused(cluster, is_home):
+    cluster.deploy(using())
+    target = cluster.other_node()
+    cluster.change_node(cluster.volume().node_id if is_home else target, other_version_since=1)
+    with pytest.raises(FailedPrecondition, match="runs another version"):
+        cluster.command(VolumeAction.MOVE, node=target)
 
 
 def test_move_to_an_unsuitable_node_is_refused(cluster):
@@ -213,7 +223,7 @@ def test_restore_replaces_a_lost_home(cluster):
     back_up(cluster)
     home, target = cluster.volume().node_id, cluster.other_node()
     cluster.wait(600)
-    cluster.set_state(home, NodeState.DOWN)
+    cluster.change_node(home, status=NodeStatus(NodeState.DOWN, down_since=cluster.now))
     assert "(the changes of 10 minutes are lost)" in cluster.problems(db)
     with pytest.raises(FailedPrecondition, match="--node-is-off"):
         cluster.command(VolumeAction.RESTORE, node=target)

@@ -13,7 +13,6 @@ from core import codec
 from core.clock import SECOND, SteadyClock, WallClock
 from core.event_loop import run_on_event_loop
 from core.interpreter import tune_interpreter
-from core.levels import LEVEL, LEVEL_0_6
 from core.logs import configure
 from core.model import Role
 from core.timing import AgentTiming, timing
@@ -104,5 +103,5 @@ def _agent(
         rng=Random(node_id),
         on_info=lambda info: None,
         first_standby_check=first_standby_check,
-        **({"steady_clock": SteadyClock()} if LEVEL > LEVEL_0_6 else {}),  # `versions` also runs this with 0.6.0
+        steady_clock=SteadyClock(),
     )

@@ -376,12 +376,12 @@ class Welcome(_message.Message):
     SESSION_ID_FIELD_NUMBER: _builtins.int
     INFO_FIELD_NUMBER: _builtins.int
     TERM_FIELD_NUMBER: _builtins.int
-    FORMAT_FIELD_NUMBER: _builtins.int
+    HAS_SAME_VERSION_FIELD_NUMBER: _builtins.int
     session_id: _builtins.str
     term: _builtins.int
     """the leader's Raft term"""
-    format: _builtins.int
-    """that of the leader's version; with another one, the agent applies only `info`"""
+    has_same_version: _builtins.bool
+    """without it, the leader sends only `info`, and the agent applies nothing else"""
     @_builtins.property
     def info(self) -> Global___SessionInfo: ...
     def __init__(
@@ -390,11 +390,11 @@ class Welcome(_message.Message):
         session_id: _builtins.str = ...,
         info: Global___SessionInfo | None = ...,
         term: _builtins.int = ...,
-        format: _builtins.int = ...,
+        has_same_version: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["info", b"info"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["format", b"format", "info", b"info", "session_id", b"session_id", "term", b"term"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_same_version", b"has_same_version", "info", b"info", "session_id", b"session_id", "term", b"term"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

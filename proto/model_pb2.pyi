@@ -1850,7 +1850,7 @@ class NodeDescription(_message.Message):
     ENGINE_ERROR_FIELD_NUMBER: _builtins.int
     CERTIFICATE_ISSUER_FIELD_NUMBER: _builtins.int
     TRUST_ROOT_FIELD_NUMBER: _builtins.int
-    LEVEL_FIELD_NUMBER: _builtins.int
+    FORMAT_FIELD_NUMBER: _builtins.int
     DATA_PATH_ADDR_FIELD_NUMBER: _builtins.int
     NETWORK_FEATURES_FIELD_NUMBER: _builtins.int
     NETWORK_PROBLEMS_FIELD_NUMBER: _builtins.int
@@ -1870,7 +1870,7 @@ class NodeDescription(_message.Message):
     engine_error: _builtins.str
     certificate_issuer: _builtins.str
     trust_root: _builtins.str
-    level: _builtins.int
+    format: _builtins.int
     """Agents send the fields below again to each new leader, so it does not need the values from the log."""
     data_path_addr: _builtins.str
     version: _builtins.str
@@ -1917,7 +1917,7 @@ class NodeDescription(_message.Message):
         engine_error: _builtins.str = ...,
         certificate_issuer: _builtins.str = ...,
         trust_root: _builtins.str = ...,
-        level: _builtins.int = ...,
+        format: _builtins.int = ...,
         data_path_addr: _builtins.str = ...,
         network_features: _abc.Iterable[_builtins.str] | None = ...,
         network_problems: _abc.Iterable[_builtins.str] | None = ...,
@@ -1935,7 +1935,7 @@ class NodeDescription(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["platform", b"platform", "resources", b"resources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_issuer", b"certificate_issuer", "daemon_errors", b"daemon_errors", "data_path_addr", b"data_path_addr", "encryption_problem", b"encryption_problem", "engine_error", b"engine_error", "engine_features", b"engine_features", "engine_labels", b"engine_labels", "engine_version", b"engine_version", "far_nodes", b"far_nodes", "host_routes", b"host_routes", "host_subnets", b"host_subnets", "hostname", b"hostname", "level", b"level", "network_features", b"network_features", "network_problems", b"network_problems", "overloads", b"overloads", "platform", b"platform", "plugins", b"plugins", "reports", b"reports", "resources", b"resources", "shortages", b"shortages", "trust_root", b"trust_root", "version", b"version", "volume_features", b"volume_features"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_issuer", b"certificate_issuer", "daemon_errors", b"daemon_errors", "data_path_addr", b"data_path_addr", "encryption_problem", b"encryption_problem", "engine_error", b"engine_error", "engine_features", b"engine_features", "engine_labels", b"engine_labels", "engine_version", b"engine_version", "far_nodes", b"far_nodes", "format", b"format", "host_routes", b"host_routes", "host_subnets", b"host_subnets", "hostname", b"hostname", "network_features", b"network_features", "network_problems", b"network_problems", "overloads", b"overloads", "platform", b"platform", "plugins", b"plugins", "reports", b"reports", "resources", b"resources", "shortages", b"shortages", "trust_root", b"trust_root", "version", b"version", "volume_features", b"volume_features"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3408,7 +3408,7 @@ class Cluster(_message.Message):
     ROOT_CA_FIELD_NUMBER: _builtins.int
     REMOVED_NODES_FIELD_NUMBER: _builtins.int
     UNLOCK_KEY_FIELD_NUMBER: _builtins.int
-    LEVEL_FIELD_NUMBER: _builtins.int
+    FORMAT_FIELD_NUMBER: _builtins.int
     ADDRESS_POOLS_FIELD_NUMBER: _builtins.int
     SUBNET_SIZE_FIELD_NUMBER: _builtins.int
     DATA_PATH_PORT_FIELD_NUMBER: _builtins.int
@@ -3421,7 +3421,7 @@ class Cluster(_message.Message):
     MIGRATING_FROM_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     unlock_key: _builtins.bytes
-    level: _builtins.int
+    format: _builtins.int
     """absent: 1"""
     subnet_size: _builtins.int
     data_path_port: _builtins.int
@@ -3454,7 +3454,7 @@ class Cluster(_message.Message):
         root_ca: Global___RootCA | None = ...,
         removed_nodes: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         unlock_key: _builtins.bytes = ...,
-        level: _builtins.int = ...,
+        format: _builtins.int = ...,
         address_pools: _abc.Iterable[_builtins.str] | None = ...,
         subnet_size: _builtins.int = ...,
         data_path_port: _builtins.int = ...,
@@ -3468,7 +3468,7 @@ class Cluster(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["conversion", b"conversion", "meta", b"meta", "root_ca", b"root_ca", "spec", b"spec", "time", b"time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "conversion", b"conversion", "data_path_port", b"data_path_port", "former_heartbeat_period", b"former_heartbeat_period", "former_nodes", b"former_nodes", "heartbeat_lowered_at", b"heartbeat_lowered_at", "id", b"id", "level", b"level", "meta", b"meta", "migrating_from", b"migrating_from", "removed_nodes", b"removed_nodes", "restored_at", b"restored_at", "root_ca", b"root_ca", "spec", b"spec", "subnet_size", b"subnet_size", "time", b"time", "unlock_key", b"unlock_key"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "conversion", b"conversion", "data_path_port", b"data_path_port", "format", b"format", "former_heartbeat_period", b"former_heartbeat_period", "former_nodes", b"former_nodes", "heartbeat_lowered_at", b"heartbeat_lowered_at", "id", b"id", "meta", b"meta", "migrating_from", b"migrating_from", "removed_nodes", b"removed_nodes", "restored_at", b"restored_at", "root_ca", b"root_ca", "spec", b"spec", "subnet_size", b"subnet_size", "time", b"time", "unlock_key", b"unlock_key"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -52,26 +52,26 @@ Global___RaftMember: _TypeAlias = RaftMember  # noqa: Y015
 
 @_typing.final
 class RaftJoinRequest(_message.Message):
-    """`level`, here and in Hello, is the sender's feature level. If it is absent, the level is 1."""
+    """`format`, here and in Hello, is that of the sender's version. If it is absent, it is 1."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     ADDR_FIELD_NUMBER: _builtins.int
     INCARNATION_FIELD_NUMBER: _builtins.int
-    LEVEL_FIELD_NUMBER: _builtins.int
+    FORMAT_FIELD_NUMBER: _builtins.int
     addr: _builtins.str
     incarnation: _builtins.int
-    level: _builtins.int
+    format: _builtins.int
     def __init__(
         self,
         *,
         addr: _builtins.str = ...,
         incarnation: _builtins.int = ...,
-        level: _builtins.int = ...,
+        format: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addr", b"addr", "incarnation", b"incarnation", "level", b"level"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addr", b"addr", "format", b"format", "incarnation", b"incarnation"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -176,22 +176,22 @@ class RaftMessage(_message.Message):
         INCARNATION_FIELD_NUMBER: _builtins.int
         EXPECTED_FIELD_NUMBER: _builtins.int
         ADDR_FIELD_NUMBER: _builtins.int
-        LEVEL_FIELD_NUMBER: _builtins.int
+        FORMAT_FIELD_NUMBER: _builtins.int
         incarnation: _builtins.int
         expected: _builtins.int
         addr: _builtins.str
-        level: _builtins.int
+        format: _builtins.int
         def __init__(
             self,
             *,
             incarnation: _builtins.int = ...,
             expected: _builtins.int = ...,
             addr: _builtins.str = ...,
-            level: _builtins.int = ...,
+            format: _builtins.int = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["addr", b"addr", "expected", b"expected", "incarnation", b"incarnation", "level", b"level"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["addr", b"addr", "expected", b"expected", "format", b"format", "incarnation", b"incarnation"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

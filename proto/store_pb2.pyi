@@ -217,7 +217,7 @@ class StoreSnapshotRecord(_message.Message):
     TASK_FIELD_NUMBER: _builtins.int
     SECRET_FIELD_NUMBER: _builtins.int
     CONFIG_FIELD_NUMBER: _builtins.int
-    LEVEL_FIELD_NUMBER: _builtins.int
+    FORMAT_FIELD_NUMBER: _builtins.int
     NETWORK_FIELD_NUMBER: _builtins.int
     ATTACHED_CONTAINER_FIELD_NUMBER: _builtins.int
     VOLUME_FIELD_NUMBER: _builtins.int
@@ -234,10 +234,8 @@ class StoreSnapshotRecord(_message.Message):
     HISTORY_FIELD_NUMBER: _builtins.int
     ENVIRONMENT_FIELD_NUMBER: _builtins.int
     ENTRY_PART_FIELD_NUMBER: _builtins.int
-    level: _builtins.int
-    """The first record if the feature level is above 1. Earlier versions of pyswarm refuse a snapshot with this
-    record. Otherwise, they would lose the fields that they do not know.
-    """
+    format: _builtins.int
+    """The first record, so that a manager refuses the snapshot of a newer version before it loses a field."""
     history: _builtins.bytes
     """A serialized HistoryRing. Backups have none."""
     @_builtins.property
@@ -296,7 +294,7 @@ class StoreSnapshotRecord(_message.Message):
         task: _model_pb2.Task | None = ...,
         secret: _model_pb2.Secret | None = ...,
         config: _model_pb2.Config | None = ...,
-        level: _builtins.int = ...,
+        format: _builtins.int = ...,
         network: _model_pb2.Network | None = ...,
         attached_container: _model_pb2.AttachedContainer | None = ...,
         volume: _model_pb2.Volume | None = ...,
@@ -314,11 +312,11 @@ class StoreSnapshotRecord(_message.Message):
         environment: _model_pb2.Environment | None = ...,
         entry_part: Global___EntryPart | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "entry_part", b"entry_part", "environment", b"environment", "gateway", b"gateway", "history", b"history", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "notifier", b"notifier", "path", b"path", "record", b"record", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "team", b"team", "user", b"user", "volume", b"volume"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "entry_part", b"entry_part", "environment", b"environment", "format", b"format", "gateway", b"gateway", "history", b"history", "image", b"image", "network", b"network", "node", b"node", "notifier", b"notifier", "path", b"path", "record", b"record", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "team", b"team", "user", b"user", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "entry_part", b"entry_part", "environment", b"environment", "gateway", b"gateway", "history", b"history", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "notifier", b"notifier", "path", b"path", "record", b"record", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "team", b"team", "user", b"user", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "entry_part", b"entry_part", "environment", b"environment", "format", b"format", "gateway", b"gateway", "history", b"history", "image", b"image", "network", b"network", "node", b"node", "notifier", b"notifier", "path", b"path", "record", b"record", "release", b"release", "router", b"router", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "team", b"team", "user", b"user", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["spec", "cluster", "node", "service", "task", "secret", "config", "level", "network", "attached_container", "volume", "backup_target", "image", "path", "router", "certificate", "release", "notifier", "team", "user", "gateway", "history", "environment", "entry_part"]  # noqa: Y015
+    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["spec", "cluster", "node", "service", "task", "secret", "config", "format", "network", "attached_container", "volume", "backup_target", "image", "path", "router", "certificate", "release", "notifier", "team", "user", "gateway", "history", "environment", "entry_part"]  # noqa: Y015
     _WhichOneofArgType_record: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_record) -> _WhichOneofReturnType_record | None: ...
 

@@ -6,7 +6,6 @@ from typing import Protocol
 
 from core.clock import MILLISECOND, SECOND
 from core.errors import InvalidArgument, PyswarmError
-from core.levels import LEVEL
 
 MAX_COMMAND = 1 << 20
 """In bytes."""
@@ -55,12 +54,8 @@ class Member:
     leader: bool
     learner: bool = False
     """A learner has no vote until it has received all committed entries."""
-    level: int = 0
-    """The format of the member's version; 0 if unknown."""
-
-    @property
-    def has_other_version(self) -> bool:
-        return self.level not in (0, LEVEL)
+    has_same_version: bool | None = True
+    """Whether it has this member's version. None until it has connected to this member."""
 
 
 @dataclass(frozen=True, slots=True)

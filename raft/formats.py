@@ -4,28 +4,49 @@ A leader serves only nodes of its own version. If an earlier version went on lea
 the tasks to which upgraded nodes still send clients.
 """
 
-from core.levels import FIRST, LEVEL
+from core.errors import FailedPrecondition
+from core.formats import FORMAT
+from proto import raft_pb2 as pb
+from raft.membership import Peer
 
 _PAUSE = 5.0
 """Seconds between two attempts to replace a leader. One that fails leaves the cluster without a leader for a moment."""
 
 
+def hello_of(own: Peer, receiver: Peer) -> pb.RaftMessage.Hello:
+    return pb.RaftMessage.Hello(
+        incarnation=own.incarnation, expected=receiver.incarnation, addr=own.addr, format=FORMAT
+    )
+
+
+def join_request_of(own: Peer) -> pb.RaftJoinRequest:
+    return pb.RaftJoinRequest(addr=own.addr, incarnation=own.incarnation, format=FORMAT)
+
+
+def check_new_member(node_id: str, request: pb.RaftJoinRequest) -> None:
+    """Raise FailedPrecondition if the node has another version."""
+    if request.format != FORMAT:
+        raise FailedPrecondition(
+            f"node {node_id} cannot become a manager, because it runs another version of pyswarm than the leader: "
+            "run `pyswarm node upgrade`"
+        )
+
+
 class Formats:
     def __init__(self, own_id: str) -> None:
-        self._known = {own_id: LEVEL}
+        self._known = {own_id: FORMAT}
         self._next_attempt = 0.0
 
-    def record(self, node_id: str, stated: int) -> None:
-        """Record the format that a member states when it connects. Version 0.1.0 states 0."""
-        self._known[node_id] = max(FIRST, stated)
+    def record(self, node_id: str, hello: pb.RaftMessage.Hello) -> None:
+        self._known[node_id] = hello.format
 
-    def of(self, node_id: str) -> int:
-        """Return the format of a member, or 0 if it has not connected yet."""
-        return self._known.get(node_id, 0)
+    def has_same_version(self, node_id: str) -> bool | None:
+        """Return None if the member has not connected yet."""
+        return self._known[node_id] == FORMAT if node_id in self._known else None
 
     def should_replace(self, leader_id: str, now: float) -> bool:
         """Return whether to start an election now, because the leader has an earlier version. `now` is in seconds."""
-        if not 0 < self.of(leader_id) < LEVEL or now < self._next_attempt:
+        if self._known.get(leader_id, FORMAT) >= FORMAT or now < self._next_attempt:
             return False
         self._next_attempt = now + _PAUSE
         return True

@@ -7,13 +7,13 @@ import grpc
 
 from core.clock import SECOND
 from core.errors import DeadlineExceeded, FailedPrecondition, NotLeader, PyswarmError, Unavailable, UnknownOutcome
-from core.levels import LEVEL
 from core.transport.rpc import error_of
 from identity.credentials import Credentials
 from identity.model import MANAGER_NAME
 from proto import raft_pb2 as pb
 from proto.raft_pb2_grpc import RaftStub
 from raft.api import Timing
+from raft.formats import join_request_of
 from raft.membership import Peer
 
 _PROBE_TIMEOUT = 3.0
@@ -59,7 +59,7 @@ async def join_cluster(
 
 
 async def _ask(credentials: Credentials, addr: str, own: Peer, timeout: float) -> None:
-    request = pb.RaftJoinRequest(addr=own.addr, incarnation=own.incarnation, level=LEVEL)
+    request = join_request_of(own)
     async with credentials.channel(addr, MANAGER_NAME) as channel:
         try:
             await RaftStub(channel).Join(request, timeout=timeout)

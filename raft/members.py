@@ -49,7 +49,7 @@ class Members:
                 self._view.reachable(peer.node_id),
                 peer.node_id == leader,
                 peer.learner,
-                self._formats.of(peer.node_id),
+                self._formats.has_same_version(peer.node_id),
             )
             for peer in peers
         )

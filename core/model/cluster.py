@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from core.levels import LEVEL
+from core.formats import FORMAT
 from core.model.backups import owner_name
 from core.model.meta import Meta
 from core.model.spec import ClusterSpec, NodeSpec
@@ -60,7 +60,7 @@ class Cluster:
     """Maps ids of removed nodes to the time (ns) until which each id is kept."""
     unlock_key: bytes = field(default=b"", repr=False)
     """A key of 32 bytes that encrypts the managers' keys on disk; empty if autolock is off."""
-    level: int = LEVEL
+    format: int = FORMAT
     """The format of the state. A stored 0 means 1."""
     migrating_from: int = 0
     """The earlier format, until the last migration has ended; else 0."""
@@ -82,6 +82,10 @@ class Cluster:
     """None until the first step of the clock or cold start."""
     conversion: Conversion | None = None
     """None unless networks are being encrypted, or the last attempt has failed."""
+
+    @property
+    def is_of_newer_version(self) -> bool:
+        return self.format > FORMAT
 
     @property
     def backup_tag(self) -> str:

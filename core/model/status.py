@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
-from core.levels import LEVEL
+from core.formats import FORMAT
 from core.model.spec import Binding, Platform, PortConfig, Resources
 from core.model.states import NodeState, Protocol, Reachability, ReadyState, Silence, TaskState, UpdateState
 
@@ -110,8 +110,8 @@ class NodeDescription:
     """The SHA-256 digest (hex) of the root certificate (DER) that signed the node's certificate."""
     trust_root: str = ""
     """The SHA-256 digest (hex) of the root certificates (PEM) that the node trusts."""
-    level: int = LEVEL
-    """The agent's feature level (core.levels). 0 counts as 1."""
+    format: int = FORMAT
+    """That of the node's version."""
     data_path_addr: str = ""
     """The address for VXLAN packets; if empty, the advertised address."""
     network_features: tuple[str, ...] = ()
@@ -140,6 +140,10 @@ class NodeDescription:
     overloads: tuple[Overload, ...] = ()
     far_nodes: Mapping[str, int] = field(default_factory=dict)
     """The round trips (ns) to those of the node's partners that are far away, by hostname."""
+
+    @property
+    def has_other_version(self) -> bool:
+        return self.format != FORMAT
 
 
 @dataclass(frozen=True, slots=True)

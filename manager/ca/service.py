@@ -10,7 +10,7 @@ import grpc
 
 from core.clock import SECOND, Clock
 from core.errors import PermissionDenied, ResourceExhausted
-from core.levels import LEVEL
+from core.formats import FORMAT
 from core.logs import logger
 from core.transport.client_addresses import source_of_address
 from identity.access import AccessInterceptor, Context, peer_identity
@@ -63,7 +63,7 @@ class BootstrapService(BootstrapServicer):
         self._count(context)
         authority = self._authority
         return pb.GetRootCAResponse(
-            cert=authority.root, now=self._clock.now(), data_path_port=authority.data_path_port, format=LEVEL
+            cert=authority.root, now=self._clock.now(), data_path_port=authority.data_path_port, format=FORMAT
         )
 
     async def IssueCertificate(

@@ -19,7 +19,7 @@ from core.errors import (
     Untrusted,
     Upgrading,
 )
-from core.levels import LEVEL
+from core.formats import FORMAT
 from core.model import LogBlock, LogOptions
 from core.settings.label_families import quoted
 from core.transport.log_messages import read_block, write_block
@@ -76,7 +76,7 @@ class RemoteControl:
         arguments = call.arguments.dump(*args, **kwargs)
         if len(arguments) > _MAX_ARGUMENTS:
             raise ResourceExhausted(f"the request is too large: it can have at most {MAX_CALL_SIZE // _MIB} MiB")
-        request = pb.CallRequest(format=LEVEL, name=method.__name__, arguments=arguments)
+        request = pb.CallRequest(format=FORMAT, name=method.__name__, arguments=arguments)
         timeout = _STACK_TIMEOUT if method.__name__ in _STACK_CALLS else TIMEOUT
         timeout += _TIMEOUT_PER_MIB * len(arguments) / _MIB
         try:
@@ -94,7 +94,7 @@ class RemoteControl:
         self, service_refs: Sequence[str], task_refs: Sequence[str], options: LogOptions
     ) -> AsyncGenerator[LogBlock, None]:
         arguments = LOG_ARGUMENTS.dump(service_refs, task_refs, options)
-        messages = self._stub.ForwardLogs(pb.CallRequest(format=LEVEL, name=LOG_ARGUMENTS.name, arguments=arguments))
+        messages = self._stub.ForwardLogs(pb.CallRequest(format=FORMAT, name=LOG_ARGUMENTS.name, arguments=arguments))
         try:
             with _detect_closed_channel():
                 async for message in messages:
@@ -188,8 +188,8 @@ def add_control_to_server(control: LeaderApi, server: grpc.aio.Server) -> None:
 
 async def _require_own_format(request: pb.CallRequest, context: Context) -> None:
     """End the call of another version with the status that a leader without this RPC gives."""
-    if request.format != LEVEL:
-        await context.abort(grpc.StatusCode.UNIMPLEMENTED, f"the leader has the format {LEVEL}, not {request.format}")
+    if request.format != FORMAT:
+        await context.abort(grpc.StatusCode.UNIMPLEMENTED, f"the leader has the format {FORMAT}, not {request.format}")
 
 
 async def _load(arguments: Arguments, data: bytes) -> dict[str, Any]:

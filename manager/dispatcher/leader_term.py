@@ -184,7 +184,7 @@ class LeaderTerm(Generic[Feeds]):
         return session
 
     def _open(self, identity: NodeIdentity, node: Node, registration: pb.Register) -> AgentSession:
-        is_served = node.description is not None and not nodes.has_other_version(node.description)
+        is_served = node.description is not None and not node.description.has_other_version
         feeds = self.feeds if is_served else ()
         session = AgentSession(self._ids(), node.id, identity.role, self._number, feeds, self._wake_queue)
         (self._sessions if is_served else self._of_other_versions)[node.id] = session

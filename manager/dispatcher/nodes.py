@@ -10,7 +10,6 @@ from urllib.parse import unquote
 from core.clock import SECOND
 from core.codec import decode
 from core.errors import InvalidArgument, NotFound
-from core.levels import LEVEL
 from core.model import Availability, Node, NodeDescription, NodeState, NodeStatus, Silence
 from core.model.node_addresses import AddressKind, kind_of
 from core.text import has_control_characters
@@ -91,7 +90,7 @@ def register(tx: Transaction, node_id: str, description: NodeDescription, machin
     if node is None:
         raise NotFound(f"node {node_id} is not in the cluster; join it again")
     problem = description.engine_error
-    if has_other_version(description) and (is_lost(node) or node.description is None):
+    if description.has_other_version and (is_lost(node) or node.description is None):
         problem = OTHER_VERSION
     state = NodeState.DOWN if problem else NodeState.READY
     status = replace(_next_status(node.status, state, problem, now), addr=machine.addr)
@@ -99,7 +98,7 @@ def register(tx: Transaction, node_id: str, description: NodeDescription, machin
         status = replace(status, probation_end=now + PROBATION)
     registered = replace(node, status=status, description=description)
     registered = replace(registered, machine_id=machine.id, nat_address=nat_address(machine.source, description))
-    if has_other_version(description):
+    if description.has_other_version:
         registered = replace(registered, other_version_since=node.other_version_since or now)
     elif is_lost(node):
         registered = replace(registered, other_version_since=0)
@@ -116,13 +115,9 @@ def register(tx: Transaction, node_id: str, description: NodeDescription, machin
     _update(tx, node, registered)
 
 
-def has_other_version(description: NodeDescription) -> bool:
-    return description.level != LEVEL
-
-
 def as_upgraded(node: Node) -> Node:
     """Return the node without the mark of another version, unless it has such a version again."""
-    if node.description is None or has_other_version(node.description):
+    if node.description is None or node.description.has_other_version:
         return node
     return replace(node, other_version_since=0)
 

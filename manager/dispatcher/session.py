@@ -5,7 +5,6 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from hashlib import sha256
 
 from core.errors import PyswarmError
-from core.levels import LEVEL
 from core.model import Role
 from core.transport.batching import batch
 from manager.dispatcher.feed import Feed
@@ -19,7 +18,7 @@ from proto.streams_pb2 import StreamInvitation
 class AgentSession:
     """A session from registration until the end of its stream. All methods run on the event loop.
 
-    An agent that reads slowly receives only the newest state.
+    An agent that reads slowly receives only the newest state. One of another version has no `feeds`.
     """
 
     def __init__(
@@ -117,7 +116,7 @@ class AgentSession:
             before = self._sent_info
             self._sent_info = sha256(info.SerializeToString(deterministic=True)).digest()
             if not before:
-                welcome = pb.Welcome(session_id=self.id, info=info, term=self._term, format=LEVEL)
+                welcome = pb.Welcome(session_id=self.id, info=info, term=self._term, has_same_version=bool(self._feeds))
                 yield pb.DispatcherMessage(welcome=welcome)
             elif self._sent_info != before:
                 yield pb.DispatcherMessage(info=info)

@@ -5,7 +5,6 @@ from collections.abc import Callable, Sequence
 
 from core.clock import Clock
 from core.errors import NotLeader, Unavailable
-from core.levels import LEVEL
 from core.logs import logger
 from manager.rules.nodes import name_of_node
 from manager.state.replicator import Propose
@@ -35,19 +34,19 @@ class Migrator:
             return
         self._check_majority()
         term = self._consensus.leadership.term
-        log.info("migrating the cluster's state", format=LEVEL)
+        log.info("migrating the cluster's state")
         for step in migration_steps(self._store, self._clock.now()):
             # A large state would block the event loop for so long that this manager loses its leadership.
             for changes in await asyncio.to_thread(_entries_of, step, self._store.copy()):
                 if self._consensus.leadership.term != term:  # another leader may have changed the objects
                     raise NotLeader(self._consensus.leadership.leader_addr)
                 await propose(changes)
-        log.info("the cluster's state is migrated", format=LEVEL)
+        log.info("the cluster's state is migrated")
 
     def _check_majority(self) -> None:
         """Raise Unavailable unless the managers of this version have a quorum. The others stop at the migration."""
         voters = [member for member in self._consensus.members() if not member.learner]
-        others = [member for member in voters if member.level != LEVEL or not member.reachable]
+        others = [member for member in voters if not (member.has_same_version and member.reachable)]
         if 2 * len(others) >= len(voters):
             names = ", ".join(sorted(name_of_node(self._store, member.node_id) for member in others))
             raise Unavailable(

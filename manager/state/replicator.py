@@ -13,8 +13,6 @@ from core.errors import NotLeader, ResourceExhausted, UnknownOutcome
 from core.model import StoreObject, Task
 from manager.state.store import Change, Event, Store, Transaction, encode_entry
 from manager.state.store.entry_parts import parts_of
-from manager.state.store.level import TooNew
-from manager.state.version_skew import too_new_error
 from raft import MAX_COMMAND, Consensus
 
 T = TypeVar("T")
@@ -211,10 +209,6 @@ class Replicator:
                     continue
                 try:
                     result = request.decide(transaction)
-                except TooNew as error:
-                    transaction.rollback(mark)
-                    _fail((request,), too_new_error(error, self._consensus.members(), self._store))
-                    continue
                 except Exception as error:
                     transaction.rollback(mark)
                     _fail((request,), error)

@@ -15,7 +15,7 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
-from core.levels import FIRST, LEVEL
+from core.formats import FIRST_FORMAT, FORMAT
 from core.model import Cluster
 from manager.state.store import Transaction, View
 from manager.state_migrations.codes import add_codes
@@ -45,7 +45,7 @@ MIGRATIONS = (
 
 
 def needs_migration(view: View) -> bool:
-    return view.cluster is not None and _format_of(view.cluster) < LEVEL
+    return view.cluster is not None and _format_of(view.cluster) < FORMAT
 
 
 def migration_steps(view: View, now: int) -> list[Step]:
@@ -63,12 +63,12 @@ def migration_steps(view: View, now: int) -> list[Step]:
 
 def _format_of(cluster: Cluster) -> int:
     """Return the last format that the whole state has had."""
-    return cluster.migrating_from or max(FIRST, cluster.level)
+    return cluster.migrating_from or max(FIRST_FORMAT, cluster.format)
 
 
 def _set_format(tx: Transaction, migrating_from: int = 0) -> None:
     assert tx.cluster is not None
-    tx.update(replace(tx.cluster, level=LEVEL, migrating_from=migrating_from))
+    tx.update(replace(tx.cluster, format=FORMAT, migrating_from=migrating_from))
 
 
 def _mark_nodes(tx: Transaction, now: int) -> None:

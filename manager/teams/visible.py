@@ -211,7 +211,6 @@ def _cluster(cluster: Cluster) -> Cluster:
         cluster.meta,
         spec,
         RootCA(cluster.root_ca.cert),
-        level=cluster.level,
         address_pools=cluster.address_pools,
         subnet_size=cluster.subnet_size,
     )

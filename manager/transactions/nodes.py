@@ -18,7 +18,9 @@ def with_manager_status(node: Node, member: Member | None) -> Node:
     if member is None:
         return replace(node, manager=None) if node.manager is not None else node
     reachability = Reachability.REACHABLE if member.reachable else Reachability.UNREACHABLE
-    return replace(node, manager=ManagerStatus(member.addr, member.leader, reachability, member.has_other_version))
+    return replace(
+        node, manager=ManagerStatus(member.addr, member.leader, reachability, member.has_same_version is False)
+    )
 
 
 def update_node(

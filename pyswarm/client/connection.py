@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, BinaryIO, Literal, Protocol, TypeVar, cast, ov
 from urllib.parse import quote
 
 from core.errors import FailedPrecondition, InvalidArgument, PyswarmError, Unavailable
-from core.levels import LEVEL
 from pyswarm.client.errors import ApiError, CannotConnect, ConnectionLost
 from pyswarm.client.failover import Effect, Failover
 from pyswarm.client.reads import ApiPath as ApiPath
@@ -425,7 +424,7 @@ class Client:
         self._is_checked = True
 
     def _refuse_older_daemon(self, greeting: Greeting) -> None:
-        if greeting.server != "pyswarm" or greeting.level >= LEVEL or self._accepts_older_daemon:
+        if greeting.server != "pyswarm" or not greeting.is_older or self._accepts_older_daemon:
             return
         version = f"pyswarm {greeting.version}" if greeting.version else "a version of pyswarm"
         outcome = "Earlier steps of this command may have taken effect" if self._is_checked else "Nothing was changed"
@@ -443,7 +442,7 @@ class Client:
 
     def _ping(self) -> Greeting:
         response, _ = self._fetch("GET", "/_ping")
-        return greeting_in(response)
+        return greeting_in(response.headers)
 
     def _exchange(
         self, connection: UnixConnection, method: str, target: str, body: Body, headers: Headers

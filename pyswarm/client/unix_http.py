@@ -4,12 +4,12 @@ import http.client
 import io
 import select
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
 from time import monotonic
 from typing import TYPE_CHECKING, NamedTuple
 
-from core.levels import LEVEL_HEADER
+from core.formats import FORMAT, FORMAT_HEADER
 
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer, WriteableBuffer
@@ -27,14 +27,15 @@ class Greeting(NamedTuple):
     """The program's name, without its version."""
     version: str
     """Empty if it is unknown."""
-    level: int
-    """The feature level (core.levels); 0 if the server names none, like daemons before version 0.3.0."""
+    is_older: bool
+    """Whether it lacks the format of this command's version."""
 
 
-def greeting_in(ping: http.client.HTTPResponse) -> Greeting:
-    product = ping.getheader("Server", "").partition(" ")[0]
+def greeting_in(headers: "Mapping[str, str] | http.client.HTTPMessage") -> Greeting:
+    """Return the greeting in the headers of a ping's response."""
+    product = headers.get("Server", "").partition(" ")[0]
     server, _, version = product.partition("/")
-    return Greeting(server, version, int(ping.getheader(LEVEL_HEADER, 0)))
+    return Greeting(server, version, is_older=int(headers.get(FORMAT_HEADER, 0)) < FORMAT)
 
 
 class ResponseCut(ConnectionError):
@@ -127,7 +128,7 @@ class UnixConnection(http.client.HTTPConnection):
         except BaseException:
             self.close()
             raise
-        return greeting_in(response)
+        return greeting_in(response.headers)
 
     def _set_timeout(self, timeout: float | None) -> None:
         self.timeout = timeout

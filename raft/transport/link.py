@@ -15,12 +15,12 @@ import grpc
 
 from core.backoff import Backoff
 from core.errors import InvalidArgument
-from core.levels import LEVEL
 from core.logs import logger
 from identity.credentials import Credentials
 from proto import raft_pb2 as pb
 from proto.raft_pb2_grpc import RaftStub
 from raft import codec
+from raft.formats import hello_of
 from raft.membership import Peer
 from raft.messages import Append, Message
 
@@ -120,9 +120,7 @@ class Link:
         self._queued = 0
         async with self._credentials.channel(self.peer.addr, self.peer.node_id) as channel:
             call = RaftStub(channel).Exchange()
-            hello = pb.RaftMessage.Hello(
-                incarnation=self._own.incarnation, expected=self.peer.incarnation, addr=self._own.addr, level=LEVEL
-            )
+            hello = hello_of(self._own, self.peer)
             try:
                 async with asyncio.timeout(self._credentials.timeout_factor * _CONNECT_TIMEOUT):
                     await call.write(pb.RaftMessage(hello=hello))

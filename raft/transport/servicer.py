@@ -9,14 +9,13 @@ from google.protobuf.message import DecodeError
 from google.protobuf.message import Message as Wire
 
 from core.errors import FailedPrecondition, InvalidArgument, PermissionDenied, PyswarmError, Unavailable
-from core.levels import LEVEL
 from core.model import Role
 from core.transport.rpc import abort
 from identity.access import Context, peer_identity
 from proto import raft_pb2 as pb
 from proto import raft_pb2_grpc
 from raft import codec
-from raft.formats import Formats
+from raft.formats import Formats, check_new_member
 from raft.membership import Configuration, Peer
 from raft.messages import Message
 from raft.transport.link import REMOVED_KEY
@@ -125,11 +124,8 @@ class Servicer(raft_pb2_grpc.RaftServicer):
             caller = self._caller(context)
             codec.check_addr(request.addr)
             self._check_no_clone(caller, request.addr)
-            if request.level != LEVEL and caller not in self._host.configuration.peers:
-                raise FailedPrecondition(
-                    f"node {caller} cannot become a manager, because it runs another version of pyswarm than the "
-                    "leader: run `pyswarm node upgrade`"
-                )
+            if caller not in self._host.configuration.peers:
+                check_new_member(caller, request)
             await self._host.add_member(caller, request.addr, request.incarnation)
             peers = self._host.configuration.peers.values()
             return pb.RaftJoinResponse(members=[codec.encode_peer(peer) for peer in peers])
@@ -178,7 +174,7 @@ class Servicer(raft_pb2_grpc.RaftServicer):
             raise FailedPrecondition(f"manager {sender} has lost its earlier log; demote and promote it again")
         codec.check_addr(hello.addr)
         self._check_no_clone(sender, hello.addr)
-        self._host.formats.record(sender, hello.level)
+        self._host.formats.record(sender, hello)
         if known is not None:
             self._host.seen_at(sender, hello.addr)
 

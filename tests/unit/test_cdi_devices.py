@@ -33,7 +33,7 @@ def test_task_goes_only_to_a_node_that_may_have_its_device(
     if devices:
         info["DiscoveredDevices"] = [{"Source": "cdi", "ID": name} for name in devices]
     cluster = SmallCluster()
-    node = cluster.put_node(replace(make_node("w1"), description=replace(description(info), level=9)))
+    node = cluster.put_node(replace(make_node("w1"), description=description(info)))
     wanted = replace(spec(), task=TaskSpec(container=ContainerSpec(image="busybox", run_options=options)))
     (task,) = cluster.live(cluster.create(wanted).id)
     reasons = [text.partition(": ")[0] for item in objections_on(cluster.store, task, node) for text in item.reasons]

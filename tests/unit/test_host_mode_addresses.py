@@ -25,15 +25,6 @@ def test_tasks_share_a_port_of_a_node_only_on_different_addresses(other: str, fi
     assert bool(stage.node_of("second")) == fits
 
 
-def test_task_with_a_host_address_gets_no_node_that_would_ignore_the_address() -> None:
-    stage = Scheduling()
-    (node,) = map(stage.tx.node, stage.put_nodes(1))
-    stage.put(replace(node, description=replace(node.description, level=4)))
-    stage.put(replace(waiting_task("task", "db"), ports=(port("127.0.0.1", 80),)))
-    stage.run()
-    assert "service option not supported on 1 node" in stage.reason("task")
-
-
 def test_port_that_the_engine_has_chosen_is_reported_with_its_address() -> None:
     chosen = {"127.0.0.1": 32768, "::1": 32769}
     task = replace(make_task(), ports=tuple(map(port, chosen)))

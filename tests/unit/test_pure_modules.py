@@ -44,7 +44,7 @@ PURE_MODULES = {
     "manager/rules": "*",
     "manager/scheduler": "*",
     "manager/server": "timekeeping",
-    "manager/state": "controller_runner lookup version_skew",
+    "manager/state": "controller_runner lookup",
     "manager/state/store": "*",
     "manager/state_migrations": "*",
     "manager/stops": "*",

@@ -9,7 +9,6 @@ import grpc
 from core import codec
 from core.clock import SECOND
 from core.errors import DeadlineExceeded, FailedPrecondition, Unavailable
-from core.levels import LEVEL
 from core.logs import logger
 from core.model import (
     Config,
@@ -167,7 +166,7 @@ class Session:
     def _welcome(self, message: pb.DispatcherMessage) -> None:
         if message.WhichOneof("body") != "welcome":
             raise FailedPrecondition("the manager did not accept the session in its first message")
-        self._has_other_version = message.welcome.format != LEVEL
+        self._has_other_version = not message.welcome.has_same_version
         if not self._has_other_version:
             self._logs = LogPublisher(self._dispatcher, message.welcome.session_id, self._handler.controller)
             self._receivers = {key: item for each in self._followers for key, item in each.open(self._outbox).items()}

@@ -5,7 +5,7 @@ from typing import Any
 
 from core.codec import SpecKey, contents, decode, pack_specs, parse, unpack_specs
 from core.errors import InvalidArgument
-from core.levels import FIRST, LEVEL
+from core.formats import FORMAT
 from core.model import StoreObject, TaskSpec
 from manager.state.store.entry import read_task
 from manager.state.store.kinds import KINDS
@@ -49,8 +49,7 @@ class Frozen:
 
     def _records(self) -> Iterator[store_pb2.StoreSnapshotRecord]:
         for cluster in self._objects["cluster"]:
-            if cluster.level > FIRST:
-                yield store_pb2.StoreSnapshotRecord(level=cluster.level)
+            yield store_pb2.StoreSnapshotRecord(format=cluster.format)
         for spec in pack_specs(self._specs):
             yield store_pb2.StoreSnapshotRecord(spec=spec)
         for field, items in self._objects.items():
@@ -77,10 +76,10 @@ def thaw(chunks: Iterator[bytes]) -> tuple[Tables, list[bytes]]:
             history.append(record.history)
         elif field == "entry_part":
             tables.entry_parts.append(record.entry_part)
-        elif field == "level" and record.level <= LEVEL:
+        elif field == "format" and record.format <= FORMAT:
             continue
-        elif field in (None, "level"):
-            raise InvalidArgument("unknown kind of record: a newer version of pyswarm wrote it")
+        elif field in (None, "format"):
+            raise InvalidArgument("a newer version of pyswarm wrote this state: install that version again")
         else:
             item: StoreObject = (
                 read_task(record.task, specs) if field == "task" else decode(KINDS[field], getattr(record, field))

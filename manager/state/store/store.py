@@ -5,7 +5,6 @@ from dataclasses import replace
 from functools import lru_cache
 
 from core.errors import FailedPrecondition
-from core.levels import LEVEL, LEVEL_0_3
 from core.model import Cluster, Meta, Node, Service, StoreObject
 from core.settings.sidecars import SIDECAR_OF
 from manager.state.store.entry import decode_entry, with_omitted_data
@@ -13,7 +12,6 @@ from manager.state.store.entry_parts import completed_entry
 from manager.state.store.events import Commit, Event, EventKind
 from manager.state.store.fast_replace import changed
 from manager.state.store.kinds import KINDS
-from manager.state.store.level import level_of
 from manager.state.store.snapshot import Frozen, thaw
 from manager.state.store.tables import Tables
 from manager.state.store.times import Step, moved
@@ -114,7 +112,7 @@ class Store(View):
             if isinstance(old, Service) and isinstance(item, Service):
                 return Event(change.kind, changed(old, changed_by=item.changed_by), old)
             return Event(change.kind, old if old is not None else item, old)
-        if isinstance(item, Cluster) and item.level > LEVEL:
+        if isinstance(item, Cluster) and item.is_of_newer_version:
             # This version would lose the new fields of later entries.
             raise FailedPrecondition("a newer version of pyswarm wrote this log: install that version again")
         before = self._tables.get(type(item), item.id)
@@ -140,7 +138,7 @@ class Store(View):
         ):
             return False
         is_member = SIDECAR_OF in item.spec.labels or self.find(Service, "main", item.spec.name.lower())
-        if not is_member or level_of(self) < LEVEL_0_3:
+        if not is_member:
             return False
         former = changed(item, meta=before.meta, update_status=before.update_status, spec_version=before.spec_version)
         return former == before

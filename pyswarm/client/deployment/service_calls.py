@@ -4,7 +4,6 @@ import secrets
 from collections.abc import Mapping, Sequence
 
 from core.errors import UnknownOutcome
-from core.levels import COMPLETE_SPEC_HEADER, REQUEST_KEY_HEADER
 from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.errors import ApiError
@@ -12,6 +11,7 @@ from pyswarm.client.failover import Effect
 from pyswarm.client.hazards import check_change
 from pyswarm.client.reads import Read
 from pyswarm.common import api
+from pyswarm.common.headers import COMPLETE_SPEC_HEADER, REQUEST_KEY_HEADER
 from pyswarm.common.json_objects import content_of
 
 

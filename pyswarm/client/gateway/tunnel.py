@@ -14,7 +14,7 @@ from pyswarm.client.gateway.dialer import Dialer, LoggedIn
 from pyswarm.client.ssh.address import SshAddress
 from pyswarm.client.ssh.session import private_folder
 from pyswarm.client.time_limit import PROBE_INTERVAL, SILENCE, TimeLimit
-from pyswarm.client.unix_http import Greeting, UnixConnection, take_reusable
+from pyswarm.client.unix_http import Greeting, UnixConnection, greeting_in, take_reusable
 from pyswarm.common import api
 from pyswarm.common.gateway import join, refuse
 
@@ -70,8 +70,8 @@ class GatewayTunnel:
 
     @property
     def greeting(self) -> Greeting:
-        """What the login has said about the daemon. Daemons up to version 0.6.0 name no level."""
-        return Greeting("pyswarm", version="", level=self.login.get("FeatureLevel", 0))
+        """What the login has said about the daemon."""
+        return greeting_in(self.login.get("Greeting", {"Server": "pyswarm"}))
 
     def open(self) -> str:
         """Log in if necessary, and return the local socket's path. Raises CannotConnect and Unauthenticated."""

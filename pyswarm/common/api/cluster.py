@@ -63,7 +63,6 @@ class Cluster(Meta):
     DefaultAddrPool: list[str] | None
     SubnetSize: int
     DataPathPort: int
-    FeatureLevel: NotRequired[int]
     NetworkConversion: NotRequired[NetworkConversion]
 
 

@@ -78,7 +78,8 @@ class Login(TypedDict):
     TokenID: str
     ExpiresAt: str
     Managers: list[str]
-    FeatureLevel: NotRequired[int]
+    Greeting: NotRequired[dict[str, str]]
+    """The headers of a ping, so that the command need not send one."""
     """That of the daemon, as in the response to a ping."""
     Token: NotRequired[str]
     LostRights: NotRequired[str]

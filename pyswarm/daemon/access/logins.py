@@ -10,7 +10,6 @@ from aiohttp import web
 
 from core.clock import SECOND
 from core.errors import NotFound, PyswarmError, Unauthenticated
-from core.levels import LEVEL
 from core.model import Token, TokenChange, User
 from manager.rules.teams import gateway_of
 from manager.state.store import View
@@ -26,6 +25,7 @@ from pyswarm.daemon.http.caller import CALLER, LOGIN, Caller
 from pyswarm.daemon.http.request import control
 from pyswarm.daemon.http.response import done
 from pyswarm.daemon.node_api import NodeApi
+from pyswarm.daemon.versions import GREETING
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.json_types import show_time
 from pyswarm.daemon.wire.users import show_user
@@ -235,5 +235,5 @@ def _show(view: View, caller: Caller) -> api.Login:
         "TokenID": caller.token.digest[:ID_LENGTH],
         "ExpiresAt": show_time(caller.token.expires_at),
         "Managers": list(link_of(view).addresses),
-        "FeatureLevel": LEVEL,
+        "Greeting": GREETING,
     }

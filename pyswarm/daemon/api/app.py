@@ -24,14 +24,14 @@ from pyswarm.daemon.http.request import (
 from pyswarm.daemon.http.response import JsonCache
 from pyswarm.daemon.node_api import NodeApi
 from pyswarm.daemon.remote.commands import COMMANDS, Commands
-from pyswarm.daemon.versions import PYSWARM_VERSION, advertised, check
+from pyswarm.daemon.versions import GREETING, advertised, check
 from worker.engine_calls.compatibility import UnsupportedCall
 from worker.engine_calls.local_engine import LocalEngine
 
 _HEADERS = {
     "Docker-Experimental": "false",
     "Ostype": "linux",
-    "Server": f"pyswarm/{PYSWARM_VERSION} (linux)",
+    "Server": GREETING["Server"],
 }
 
 log = logger("pyswarm.engineapi")

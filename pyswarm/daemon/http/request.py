@@ -13,10 +13,10 @@ from aiohttp import web
 
 from core.clock import SECOND
 from core.errors import InvalidArgument, PermissionDenied
-from core.levels import REQUEST_KEY_HEADER
 from core.limits import MAX_STACK_SIZE
 from core.units import format_size
 from pyswarm.common.batch import DEFLATE
+from pyswarm.common.headers import REQUEST_KEY_HEADER
 from pyswarm.common.http import parse_json
 from pyswarm.daemon.http.errors import ApiError
 from pyswarm.daemon.http.response import JsonCache

@@ -25,9 +25,9 @@ from core.errors import (
     ResourceExhausted,
     Unavailable,
 )
+from core.formats import FORMAT
 from core.host_port import HostPort, parse_host_port
 from core.late_imports import import_late
-from core.levels import LEVEL
 from core.logs import logger
 from core.model import Availability
 from core.ports import JOINING_OFFSET
@@ -162,8 +162,8 @@ async def _join_at(
 
 
 def _check_version(address: str, response: pb.GetRootCAResponse) -> None:
-    if response.format != LEVEL:
-        relation = "an earlier" if response.format < LEVEL else "a later"
+    if response.format != FORMAT:
+        relation = "an earlier" if response.format < FORMAT else "a later"
         raise OtherVersion(
             f"{_describe_address(address)} runs {relation} version of pyswarm than this node, and a cluster has only "
             "one: upgrade the older of the two (see `pyswarm node upgrade`), and join again"

@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 
-from core.levels import LEVEL
 from core.model import Service, Task, TaskState, TaskStatus
 from manager.state.store import Transaction
 from tests.support.commands.docker_cli import DockerCli, Result
@@ -45,14 +44,7 @@ class Shop:
 
 
 @pytest.fixture
-def level() -> int:
-    """Return the cluster's feature level. At level 5, the client carries out deployments itself."""
-    return LEVEL
-
-
-@pytest.fixture
-async def shop(pyswarm: PyswarmCli, cluster: MemoryCluster, level: int, tmp_path: Path) -> Shop:
-    await cluster.write(lambda tx: tx.update(replace(cluster.cluster, level=level)))
+async def shop(pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path) -> Shop:
     made = Shop(pyswarm, tmp_path / "stack.yml")
     assert (await made.run("deploy", "old", "-d")).exit == 0
     return made
@@ -101,12 +93,10 @@ async def test_plan_shows_the_steps_and_an_impossible_canary_changes_nothing(
 
 
 @pytest.mark.parametrize(
-    ("level", "end", "error"),
+    ("end", "error"),
     [
-        (5, "crash", "update rolled back due to failure or early termination of task"),
-        (5, "rollback", "the canary was not promoted, because a user has rolled back or updated the service"),
-        (LEVEL, "crash", "shop_web: task shop_web.1 on vm failed: exit code 1"),
-        (LEVEL, "rollback", "has changed the service\nRelease 2 was superseded"),
+        ("crash", "shop_web: task shop_web.1 on vm failed: exit code 1"),
+        ("rollback", "has changed the service\nRelease 2 was superseded"),
     ],
 )
 async def test_deploy_shows_the_step_and_fails_with_the_canary(
@@ -125,22 +115,6 @@ async def test_deploy_shows_the_step_and_fails_with_the_canary(
     assert "shop_web: canary 1/1 at 10%: 0 of 0 requests failed; waiting for `pyswarm service promote" in result.stdout
     assert error in result.stderr
     assert (result.exit, images(cluster)) == (1, ["old"])
-
-
-@pytest.mark.parametrize("level", [5])
-async def test_stack_rollback_after_a_failed_canary_keeps_the_last_good_version(
-    shop: Shop, pyswarm: PyswarmCli, cluster: MemoryCluster
-) -> None:
-    await shop.run("deploy", "good", "-d")
-    await pyswarm("service", "promote", "-d", "shop_web")
-    deploying = asyncio.create_task(shop.run("deploy", "good", environment={"BAD": "1"}))
-    await eventually("the canary has begun", lambda: any(task.is_on_trial for task in running(cluster)))
-    await pyswarm("service", "rollback", "-d", "shop_web")
-    error = (await deploying).stderr
-    assert "All services have the specs from before this deployment" in error
-    assert "stack rollback" not in error
-    assert "in its earlier state already" in (await pyswarm("stack", "rollback", "-d", "shop")).stdout
-    assert images(cluster) == ["good"]
 
 
 @pytest.mark.parametrize("flags", [(), ("--force",)])

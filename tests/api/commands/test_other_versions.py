@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from core.levels import LEVEL
+from core.formats import FORMAT, FORMAT_HEADER
 from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.servers.versions import PROJECT, Daemon, daemons, unpack_last_release, version_in
 from tests.support.waiting import wait_for
@@ -46,7 +46,7 @@ def test_commands_that_an_upgrade_needs_accept_an_older_daemon(old: Daemon, rele
 
 
 async def test_newer_daemon_is_accepted(pyswarm: PyswarmCli, cluster, monkeypatch) -> None:
-    monkeypatch.setattr("pyswarm.daemon.api.handlers.system.LEVEL", LEVEL + 1)
+    monkeypatch.setattr("pyswarm.daemon.api.handlers.system.GREETING", {FORMAT_HEADER: str(FORMAT + 1)})
     await pyswarm("service", "ls")
 
 

@@ -115,7 +115,7 @@ async def test_ping_of_the_login_is_the_only_one(hosts, folder):
 
 async def test_older_daemon_is_refused_after_the_ping_of_the_login(hosts, folder, monkeypatch):
     m1 = await hosts.add("m1")
-    monkeypatch.setattr("pyswarm.daemon.api.handlers.system.LEVEL", 1)
+    monkeypatch.setattr("pyswarm.daemon.api.handlers.system.GREETING", {})
     async with counting(folder / "m1.sock", folder / "far.sock") as trips:
         refused = await hosts.run("-H", m1.replace("m1.sock", "far.sock"), "service", "ls")
     assert (refused.exit, calls_in(trips)) == (1, ["GET /_ping"])
@@ -131,7 +131,7 @@ async def test_client_does_not_continue_with_an_older_manager(hosts, monkeypatch
     addresses = [parse_address(await hosts.add(name)) for name in ("m1", "m2")]
     with closing(Client(Tunnel(addresses, may_prompt=False))) as client:
         await asyncio.to_thread(client.get, "/services")
-        monkeypatch.setattr("pyswarm.daemon.api.handlers.system.LEVEL", 1)
+        monkeypatch.setattr("pyswarm.daemon.api.handlers.system.GREETING", {})
         await hosts.stop_daemon("m1")
         with pytest.raises(PyswarmError, match=r"root@m2.* is older than this command\. Earlier steps"):
             await asyncio.to_thread(client.get, "/services")

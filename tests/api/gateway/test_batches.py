@@ -141,13 +141,13 @@ async def test_reads_keep_their_limits_and_long_lists(gateway: RunningGateway, m
 
 async def test_login_replaces_the_ping(gateway: RunningGateway, laptop, monkeypatch) -> None:
     command = await laptop(await gateway.add_user("ana", "deployer:shop"))
-    monkeypatch.setattr("pyswarm.daemon.api.handlers.system.LEVEL", 1)  # the command would refuse this level
+    monkeypatch.setattr("pyswarm.daemon.api.handlers.system.GREETING", {})  # the command would refuse such a ping
     await command("status")
 
 
 async def test_login_at_an_older_daemon_ends_the_command(gateway: RunningGateway, laptop, monkeypatch) -> None:
     command = await laptop(await gateway.add_user("ana", "deployer:shop"))
-    monkeypatch.setattr("pyswarm.daemon.access.logins.LEVEL", 1)
+    monkeypatch.setattr("pyswarm.daemon.access.logins.GREETING", {"Server": "pyswarm"})
     refused = await command.run("status")
     assert refused.exit == 1
     assert "runs a version of pyswarm, which is older than this command. Nothing was changed" in refused.stderr

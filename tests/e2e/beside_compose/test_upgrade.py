@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from core.levels import LEVEL
+from core.formats import FORMAT
 from tests.e2e.beside_compose.events import Event, cause
 from tests.e2e.beside_compose.programs import RABBITMQ, WORDPRESS, Program
 from tests.e2e.beside_compose.sides import Pyswarm, let_node_report
@@ -29,7 +29,7 @@ def test_data_from_0_5_survives_the_upgrade_and_a_reboot(tmp_path: Path, program
 
         upgrade(cluster, "m1")
         side.source = PROJECT
-        wait_for("the feature level is new", lambda: cluster.api("m1").get("/swarm")["FeatureLevel"] == LEVEL)
+        wait_for("the feature level is new", lambda: cluster.api("m1").get("/swarm")["FeatureLevel"] == FORMAT)
         let_node_report()
         assert side.engine.running() == containers
 

@@ -7,7 +7,6 @@ from typing import Any
 
 from core import codec
 from core.errors import Unavailable
-from core.levels import LEVEL
 from core.model import NetworkUpdate, Task, TaskStatus
 from core.timing import Timeouts
 from core.transport.batching import unbatch
@@ -53,12 +52,12 @@ class FakeSession:
         heartbeat_period: int = 10**9,
         jitter: int = 0,
         term: int = 0,
-        format: int = LEVEL,
+        has_same_version: bool = True,
     ) -> None:
         """Accept the session, and send the managers' addresses and the session's times."""
         peers = [pb.ManagerPeer(node_id=addr, addr=addr) for addr in managers]
         info = pb.SessionInfo(managers=peers, heartbeat_period=heartbeat_period, reconnection_spread=jitter)
-        self.send(welcome=pb.Welcome(session_id="session", info=info, term=term, format=format))
+        self.send(welcome=pb.Welcome(session_id="session", info=info, term=term, has_same_version=has_same_version))
 
     def complete(self, *tasks: Task, running: Collection[pb.RunningTask] = ()) -> None:
         """Send all tasks of the node."""

@@ -14,7 +14,7 @@ from socketserver import ThreadingMixIn, UnixStreamServer
 from typing import Any
 from urllib.parse import parse_qsl, urlsplit
 
-from core.levels import LEVEL, LEVEL_HEADER
+from core.formats import FORMAT, FORMAT_HEADER
 
 API_VERSION = "1.46"
 
@@ -115,7 +115,7 @@ class _Handler(BaseHTTPRequestHandler):
     def _respond(self, status: int, body: bytes) -> None:
         self.send_response(status)
         self.send_header("Api-Version", API_VERSION)
-        self.send_header(LEVEL_HEADER, str(LEVEL))
+        self.send_header(FORMAT_HEADER, str(FORMAT))
         self.send_header("Ostype", "linux")
         self.send_header("Content-Type", "application/json")
         self.send_header("Content-Length", str(len(body)))

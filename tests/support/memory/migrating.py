@@ -12,7 +12,7 @@ _MIGRATED_AT = 2_000
 def stored(*items: StoreObject) -> Store:
     """Return a store in the format of 0.7.0, which may still have the objects of any earlier version."""
     store = Store()
-    _commit(store, [Change(EventKind.CREATE, item) for item in (Cluster("cluster", level=9), *items)], STORED_AT)
+    _commit(store, [Change(EventKind.CREATE, item) for item in (Cluster("cluster", format=9), *items)], STORED_AT)
     return store
 
 

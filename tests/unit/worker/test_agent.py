@@ -43,6 +43,22 @@ async def test_agent_knows_whether_a_leader_has_sent_assignments(cluster, start_
     assert agent.has_assignments()
 
 
+async def test_agent_keeps_its_tasks_under_a_leader_of_another_version(cluster, executor, start_agent):
+    agent = start_agent()
+    session = await open_session(cluster)
+    session.complete(make_task("stays"))
+    await session.until(lambda s: reported_state(s, "stays") == S.RUNNING)
+    session.fail(Unavailable("the leader has changed"))
+
+    other = await cluster.managers["m1:2377"].session()
+    other.welcome(has_same_version=False)
+    other.complete(make_task("new"))
+    await asyncio.sleep(60)
+    assert (list(executor.containers), executor.containers["stays"].ended.done()) == (["stays"], False)
+    assert {message.WhichOneof("body") for message in other.received} == {"register", "heartbeat"}
+    assert "the leader runs another version of pyswarm" in agent.outage
+
+
 async def test_node_registers_with_its_address_and_description(cluster, start_agent):
     start_agent(addr="10.0.0.7")
     session = await cluster.managers["m1:2377"].session()

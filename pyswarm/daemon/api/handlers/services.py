@@ -8,7 +8,6 @@ from aiohttp import web
 
 from core.errors import InvalidArgument, ServiceRefused
 from core.ids import is_id
-from core.levels import COMPLETE_SPEC_HEADER
 from core.model import MountType, Service, ServiceSpec
 from core.settings.socket_mounts import service_notes
 from manager.control import TaskCounts
@@ -26,6 +25,7 @@ from manager.transactions.services import check_features
 from manager.validation import validate_service_spec
 from manager.workloads.autoscaler.checks import autoscale_warnings
 from pyswarm.common import api
+from pyswarm.common.headers import COMPLETE_SPEC_HEADER
 from pyswarm.common.http import as_json, json_response, read_body
 from pyswarm.common.json_objects import omit_zero
 from pyswarm.daemon.api.author import author

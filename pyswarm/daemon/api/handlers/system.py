@@ -12,7 +12,6 @@ from core.docker import engine_swarm
 from core.docker.oci import architecture_name
 from core.errors import PyswarmError
 from core.late_imports import import_late
-from core.levels import LEVEL, LEVEL_HEADER
 from core.model import Node, Reachability, Role
 from core.ports import DATA_PATH_PORT
 from pyswarm.common import api
@@ -20,7 +19,7 @@ from pyswarm.common.http import json_response
 from pyswarm.common.json_objects import omit_zero
 from pyswarm.daemon.http.request import ENGINE_VERSION, node_of
 from pyswarm.daemon.node_api import NodeApi
-from pyswarm.daemon.versions import MIN_API_VERSION, PYSWARM_VERSION
+from pyswarm.daemon.versions import GREETING, MIN_API_VERSION, PYSWARM_VERSION
 
 _TWO_MANAGERS = (
     "WARNING: two managers tolerate no failure: if either fails, the cluster cannot be changed. "
@@ -31,7 +30,7 @@ _TWO_MANAGERS = (
 async def ping(request: web.Request) -> web.Response:
     """Answer a ping. The response's headers include the API version that the client should use."""
     await request.app[ENGINE_VERSION].find_api_version()
-    headers = {"Cache-Control": "no-cache, no-store, must-revalidate", LEVEL_HEADER: str(LEVEL)}
+    headers = {"Cache-Control": "no-cache, no-store, must-revalidate", **GREETING}
     return web.Response(text="OK", headers=headers)
 
 

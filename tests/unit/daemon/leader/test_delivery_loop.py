@@ -7,7 +7,6 @@ from contextlib import suppress
 import pytest
 
 from core.clock import WallClock
-from core.levels import LEVEL_0_4
 from core.model import Node, Notification, Notifier, NotifierSpec, Role
 from manager.notifications.notifiers import of_notifiers
 from manager.notifications.retries import Outcome
@@ -96,13 +95,6 @@ async def test_new_message_ends_the_pause_before_a_repeat(leader: Leader) -> Non
     await serving
     assert leader.titles == [FIRST.title, FIRST.title, SECOND.title]
     assert list(of_notifiers(leader.store)) == []
-
-
-async def test_cluster_with_older_managers_sends_the_message_without_its_key(leader: Leader) -> None:
-    await leader.create_cluster()
-    await leader.replicator.update(lambda tx: tx.change(leader.cluster, level=LEVEL_0_4))
-    await leader.serve(Notification("title", "body", key="k1"))
-    assert [message.key for message in leader.received] == [""]
 
 
 async def test_slow_responses_do_not_delay_heartbeats(leader: Leader, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -24,7 +24,7 @@ from core.errors import (
     ResourceExhausted,
     Unavailable,
 )
-from core.levels import LEVEL
+from core.formats import FORMAT
 from core.model import Availability, Role
 from core.transport.rpc import abort
 from identity.access import Context
@@ -50,7 +50,7 @@ class FakeBootstrap(BootstrapServicer):
         self.issuer = issuer
         self.root = issuer.root
         self.now = 0
-        self.format = LEVEL
+        self.format = FORMAT
         self.answered_root = issuer.root
         self.failures: list[PyswarmError] = []
         self.root_failures: list[PyswarmError] = []
@@ -376,7 +376,7 @@ async def test_join_fails_if_the_leader_signs_a_certificate_that_has_expired_alr
             await try_join(new_token(issuer.root), address)
 
 
-@pytest.mark.parametrize(("stated", "relation"), [(0, "an earlier"), (LEVEL + 1, "a later")])
+@pytest.mark.parametrize(("stated", "relation"), [(0, "an earlier"), (FORMAT + 1, "a later")])
 async def test_manager_of_another_version_gets_no_token(stated: int, relation: str) -> None:
     issuer = Issuer()
     bootstrap = FakeBootstrap(issuer)

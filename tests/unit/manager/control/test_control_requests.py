@@ -6,7 +6,7 @@ import grpc
 import pytest
 
 from core.errors import InvalidArgument, PyswarmError, ResourceExhausted, Upgrading
-from core.levels import LEVEL
+from core.formats import FORMAT
 from core.model import ConfigSpec, LogOptions, Release, ReleaseRequest, ReleaseResult, Role
 from core.transport.rpc import error_of
 from manager.control import remote
@@ -45,7 +45,7 @@ def serialized(**arguments: CallValue) -> bytes:
 
 async def refusal(stub: ControlStub, name: str, arguments: bytes = b"") -> PyswarmError:
     with pytest.raises(grpc.aio.AioRpcError) as failure:
-        await stub.Forward(CallRequest(format=LEVEL, name=name, arguments=arguments))
+        await stub.Forward(CallRequest(format=FORMAT, name=name, arguments=arguments))
     return error_of(failure.value)
 
 
@@ -57,7 +57,7 @@ async def test_only_calls_of_the_leader_can_be_made(stub: ControlStub, name: str
 
 async def test_only_logs_can_be_streamed(stub: ControlStub):
     with pytest.raises(grpc.aio.AioRpcError, match="the leader has no stream 'watch'"):
-        await stub.ForwardLogs(CallRequest(format=LEVEL, name="watch")).read()
+        await stub.ForwardLogs(CallRequest(format=FORMAT, name="watch")).read()
 
 
 @pytest.mark.parametrize(
@@ -76,7 +76,7 @@ async def test_malformed_arguments_change_nothing(stub: ControlStub, world: Cont
     assert world.store.service_by_name("web") is not None
 
 
-@pytest.mark.parametrize("other", [0, LEVEL - 1, LEVEL + 1])
+@pytest.mark.parametrize("other", [0, FORMAT - 1, FORMAT + 1])
 @pytest.mark.parametrize("arguments", [b"\xff", serialized(ref=WEB, by=NOBODY)])
 async def test_leader_refuses_another_format_before_it_reads_the_arguments(
     stub: ControlStub, world: ControlWorld, other: int, arguments: bytes

@@ -7,7 +7,6 @@ import pytest
 
 from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, OutOfSequence
 from core.ids import is_id
-from core.levels import LEVEL
 from core.model import (
     LogLine,
     LogOptions,
@@ -137,20 +136,18 @@ async def test_UPD_11_rollback_exchanges_spec_and_previous_spec(world: ControlWo
     assert (again.spec.replicas, again.previous_spec) == (3, back.spec)
 
 
-@pytest.mark.parametrize(("level", "stored"), [(3, ""), (LEVEL, "root on m1")])
-async def test_user_of_a_change_is_stored_once_all_managers_support_it(world: ControlWorld, level: int, stored: str):
-    cluster = await world.create_cluster()
-    await world.change(lambda tx: tx.update(replace(cluster, level=level)))
+async def test_user_of_a_change_is_stored(world: ControlWorld):
+    await world.create_cluster()
     service = await world.control.create_service(make_spec(replicas=1), b"1", by="root on m1")
-    assert (service.spec.replicas, service.changed_by) == (1, stored)
+    assert (service.spec.replicas, service.changed_by) == (1, "root on m1")
     service = await world.control.update_service(
         service.id, service.meta.version, make_spec(replicas=2), by="eve on m2"
     )
-    assert (service.spec.replicas, service.changed_by) == (2, stored and "eve on m2")
+    assert (service.spec.replicas, service.changed_by) == (2, "eve on m2")
     events: list[Event] = []
     world.store.watch(lambda commit: events.extend(commit.events))
     await world.control.remove_service("web", by="joe on m3")
-    assert [(event.kind, event.object.changed_by) for event in events] == [(EventKind.DELETE, stored and "joe on m3")]
+    assert [(event.kind, event.object.changed_by) for event in events] == [(EventKind.DELETE, "joe on m3")]
 
 
 @pytest.mark.parametrize("letters", [0, 12, 25])

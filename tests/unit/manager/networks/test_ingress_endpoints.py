@@ -22,7 +22,7 @@ SAMPLES = node("m1"), node("m2")
 
 
 def test_every_node_that_supports_networks_receives_the_ingress_network() -> None:
-    world = World(node("n1"), node("n2"), node("old", NodeDescription("old", level=1)))
+    world = World(node("n1"), node("n2"), node("old", NodeDescription("old")))
     for node_id in ("n1", "n2", "old"):
         world.updates(node_id)
     assert world.put(INGRESS).nodes == {"n1", "n2"}
@@ -39,7 +39,7 @@ def test_every_node_that_supports_networks_receives_the_ingress_network() -> Non
 
 
 def test_nodes_with_published_tasks_receive_all_endpoints_of_the_ingress_network() -> None:
-    world = World(*SAMPLES, node("n1"), node("n2"), node("n3"), node("old", NodeDescription("old", level=1)))
+    world = World(*SAMPLES, node("n1"), node("n2"), node("n3"), node("old", NodeDescription("old")))
     world.put(INGRESS)
     world.put(node("n2", state=NodeState.DOWN), task("a", networks=("ing",)))
     world.check("n1")

@@ -159,7 +159,7 @@ def test_late_nodes_receive_the_same_networks_as_new_nodes(seed: int, monkeypatc
 
 
 def test_node_that_does_not_support_networks_receives_none() -> None:
-    world = World(BACK, node("n1"), node("old", NodeDescription("old", level=1)), task("a"), task("b", "old"))
+    world = World(BACK, node("n1"), node("old", NodeDescription("old")), task("a"), task("b", "old"))
     assert world.updates("old") == []
     assert world.table.nodes_of(["back"]) == {"n1"}
     world.put(node("old"))

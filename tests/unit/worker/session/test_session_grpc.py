@@ -12,7 +12,6 @@ import pytest
 from core import codec
 from core.clock import SteadyClock
 from core.errors import NotLeader
-from core.levels import LEVEL
 from core.model import Secret, SecretSpec, TaskState, TaskStatus
 from core.transport.rpc import abort
 from identity.channels import CHANNEL_OPTIONS
@@ -47,7 +46,7 @@ class Leader(DispatcherServicer):
         async for request in requests:
             match request.WhichOneof("body"):
                 case "register":
-                    yield pb.DispatcherMessage(welcome=pb.Welcome(session_id="session", format=LEVEL))
+                    yield pb.DispatcherMessage(welcome=pb.Welcome(session_id="session", has_same_version=True))
                     for secret in self.secrets:
                         part = pb.Assignments(secrets=[codec.encode(secret)], more=True)
                         yield pb.DispatcherMessage(assignments=part)

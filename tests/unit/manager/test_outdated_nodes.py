@@ -1,0 +1,148 @@
+"""A node of another version keeps its tasks and their clients, and gets nothing new."""
+
+from dataclasses import replace
+
+import pytest
+
+from core.formats import FORMAT
+from core.model import Availability, NodeState, Placement, TaskState
+from core.settings.releases import ACTIVE, State
+from manager.diagnosis import Code, of_service
+from manager.diagnosis.nodes import of_nodes
+from manager.dispatcher.nodes import Machine, as_upgraded, register
+from tests.support.memory.site import Site, app
+from tests.support.memory.small_cluster import SmallCluster, spec
+
+OLD = "node-0"
+HOUR = 3600
+
+
+def register_with(cluster: SmallCluster, node_id: str, number: int) -> None:
+    """Let the node register with this format. The leader then replaces its controllers."""
+    node = cluster.node(node_id)
+    description = replace(node.description, format=number)
+    cluster.write(lambda tx: register(tx, node_id, description, Machine(addr=node.status.addr), cluster.now))
+    cluster.put_node(as_upgraded(cluster.node(node_id)))
+    cluster.lead()
+    cluster.settle()
+
+
+def web(image: str):
+    return app("web", image, 3, host="shop.test", port=8080)
+
+
+def task_ids(cluster: SmallCluster, name: str) -> set[str]:
+    return {task.id for task in cluster.live(cluster.named(name).id)}
+
+
+def waits_of(cluster: SmallCluster, name: str) -> list[str]:
+    findings = of_service(cluster.store, cluster.named(name), cluster.now)
+    return [f"{item.message}: {item.command}" for item in findings if item.code is Code.VERSIONS]
+
+
+@pytest.mark.parametrize("seconds", [0, 1, 2, 3, 5, 8])
+def test_release_pauses_at_any_point_and_succeeds_after_the_upgrade(seconds: int) -> None:
+    site = Site()
+    site.deploy(web("web:1"))
+    site.send(web("web:2"))
+    site.run(seconds)
+    node_id = next(iter(site.store.nodes())).id
+    register_with(site, node_id, FORMAT - 1)
+    tasks, route, port = task_ids(site, "web"), site.of_route(), site.of_port()
+
+    site.run(700)
+    assert (task_ids(site, "web"), site.of_route(), site.of_port()) == (tasks, route, port)
+    assert site.release(2).state in ACTIVE
+    assert waits_of(site, "web") == [
+        f"the release waits, because {site.node(node_id).description.hostname} must be upgraded first: "
+        "pyswarm node upgrade"
+    ]
+
+    register_with(site, node_id, FORMAT)
+    assert site.finish(2).state == State.SUCCEEDED
+    assert site.running_images("web") == ["web:2"] * 3
+
+
+def test_new_stack_is_released_on_the_other_nodes() -> None:
+    site = Site()
+    node_id = next(iter(site.store.nodes())).id
+    register_with(site, node_id, FORMAT + 1)
+    site.run(1)
+    for image in ("web:1", "web:2"):
+        assert site.deploy(web(image)).state == State.SUCCEEDED
+    assert node_id not in {task.node_id for task in site.tasks(site.named("web").id)}
+
+
+@pytest.fixture
+def cluster() -> SmallCluster:
+    """Return a cluster whose `web` runs on all three nodes, of which one is outdated."""
+    cluster = SmallCluster(nodes=3)
+    cluster.create(spec(3))
+    cluster.create(spec(1, name="apart", placement=Placement(constraints=("node.id==node-1",))))
+    cluster.run_agents()
+    cluster.wait(1)
+    register_with(cluster, OLD, FORMAT - 1)
+    return cluster
+
+
+def update(cluster: SmallCluster, name: str) -> None:
+    service = cluster.named(name)
+    cluster.update(service.id, replace(service.spec, task=replace(service.spec.task, force_update=1)))
+
+
+def run(cluster: SmallCluster, seconds: int, without=(OLD,)) -> None:
+    for _ in range(10):
+        cluster.run_agents(without)
+        cluster.wait(seconds / 10)
+
+
+def test_update_waits_only_if_the_node_runs_or_uses_the_service(cluster: SmallCluster) -> None:
+    before = {name: task_ids(cluster, name) for name in ("web", "apart")}
+    update(cluster, "web")
+    update(cluster, "apart")
+    run(cluster, HOUR)
+    assert task_ids(cluster, "web") == before["web"]
+    assert task_ids(cluster, "apart").isdisjoint(before["apart"])
+    assert (len(waits_of(cluster, "web")), waits_of(cluster, "apart")) == (1, [])
+
+    register_with(cluster, OLD, FORMAT)
+    run(cluster, 60, without=())
+    assert task_ids(cluster, "web").isdisjoint(before["web"])
+    assert waits_of(cluster, "web") == []
+
+
+def test_crashed_task_is_replaced_and_new_replicas_start_on_the_other_nodes(cluster: SmallCluster) -> None:
+    service = cluster.named("web")
+    crashed = next(task for task in cluster.live(service.id) if task.node_id != OLD)
+    cluster.report(crashed.id, TaskState.FAILED, exit_code=1)
+    cluster.update(service.id, replace(service.spec, replicas=6))
+    run(cluster, 60)
+    nodes = [task.node_id for task in cluster.running(service.id)]
+    assert (len(nodes), nodes.count(OLD)) == (6, 1)
+
+
+def test_drain_waits_for_the_upgrade(cluster: SmallCluster) -> None:
+    before = task_ids(cluster, "web")
+    cluster.change_node("node-2", spec=replace(cluster.node("node-2").spec, availability=Availability.DRAIN))
+    run(cluster, HOUR)
+    assert before <= task_ids(cluster, "web")
+
+    register_with(cluster, OLD, FORMAT)
+    run(cluster, 60, without=())
+    assert sorted(task.node_id == "node-2" for task in cluster.running(cluster.named("web").id)) == [False] * 3
+
+
+def test_lost_node_holds_nothing_up_and_stays_down_until_its_upgrade(cluster: SmallCluster) -> None:
+    before = task_ids(cluster, "web")
+    cluster.miss_heartbeats(OLD)
+    run(cluster, 60)
+    register_with(cluster, OLD, FORMAT - 1)
+    assert cluster.node(OLD).status.state is NodeState.DOWN
+    assert any("pyswarm node upgrade" in item.remedy for item in of_nodes(cluster.store, cluster.now))
+
+    update(cluster, "web")
+    run(cluster, 600)
+    assert task_ids(cluster, "web").isdisjoint(before)
+
+    register_with(cluster, OLD, FORMAT)
+    assert (cluster.node(OLD).status.state, cluster.node(OLD).other_version_since) == (NodeState.READY, 0)

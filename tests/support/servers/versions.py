@@ -81,6 +81,10 @@ class Daemon:
     To run another version, set `source` before `start`.
     """
 
+    script = PROJECT / "tests/support/processes/engineless_daemon.py"
+    command: tuple[str, ...] = ("-m", "pyswarm")
+    """Python's arguments for a `pyswarm` command."""
+
     def __init__(
         self, name: str, addr: str, folder: Path, source: Path = PROJECT, engine: str = "unix:///none"
     ) -> None:
@@ -103,16 +107,23 @@ class Daemon:
         assert self._process is not None
         return self._process.pid
 
+    @property
+    def state(self) -> Path:
+        return self._folder / "state"
+
     def start(self) -> None:
-        script = PROJECT / "tests/support/processes/engineless_daemon.py"
-        command = [sys.executable, "-P", str(script), self.name, "daemon", "--metrics-addr", ""]
-        command += ["--state-dir", str(self._folder / "state"), "--socket", str(self._folder / "socket")]
+        self.launch()
+        wait_for(f"{self.name} answers", self.client.is_up)
+
+    def launch(self) -> None:
+        """Start the daemon without waiting for it."""
+        command = [sys.executable, "-P", str(self.script), self.name, "daemon", "--metrics-addr", ""]
+        command += ["--state-dir", str(self.state), "--socket", str(self._folder / "socket")]
         command += ["--engine", self._engine]
         with (self._folder / "log").open("ab") as log:
             self._process = subprocess.Popen(
                 command, cwd="/", env={**os.environ, "PYTHONPATH": str(self.source)}, stdout=log, stderr=log
             )
-        wait_for(f"{self.name} answers", self.client.is_up)
 
     def stop(self) -> None:
         """Stop the daemon with SIGTERM. A leader transfers its leadership first."""
@@ -121,10 +132,16 @@ class Daemon:
             self._process.wait()
             self._process = None
 
+    def kill(self) -> None:
+        if self._process is not None:
+            self._process.kill()
+            self._process.wait()
+            self._process = None
+
     def pyswarm(self, *arguments: str, check: bool = True, stdin: str = "") -> str:
         """Run a `pyswarm` command with the code in `source`. Return the standard output and the standard error."""
         done = subprocess.run(
-            [sys.executable, "-P", "-m", "pyswarm", *arguments],
+            [sys.executable, "-P", *self.command, *arguments],
             cwd="/",
             env={**os.environ, "PYTHONPATH": str(self.source), "PYSWARM_HOST": self.client.host},
             input=stdin,

@@ -1,4 +1,4 @@
-"""Plays a year of use on one server, with this version and with version 0.6.0. It prints JSON.
+"""Plays a year of use on one server, with this version and with version 0.7.0. It prints JSON.
 
 The daemon and the commands are real, and containers and networks are simulated. There are no routes.
 
@@ -33,7 +33,7 @@ from pyswarm.common import api
 from tests.support.commands.pyswarm_here import pyswarm
 from tests.support.ports import free_port
 from tests.support.processes.engineless_daemon import JOB_IMAGE, OVERLAY_HOST
-from tests.support.servers.versions import PROJECT, RELEASE_0_6, Daemon, unpack
+from tests.support.servers.versions import PROJECT, Daemon, unpack_last_release
 from tests.support.waiting import wait_for
 
 DAYS = 200
@@ -241,7 +241,7 @@ def main() -> None:
     parser.add_argument("--only", action="append", choices=("released", "current"))
     options = parser.parse_args()
     with TemporaryDirectory() as folder:
-        sources = {"released": unpack(RELEASE_0_6, Path(folder)), "current": PROJECT}
+        sources = {"released": unpack_last_release(Path(folder)), "current": PROJECT}
         results = {name: asyncio.run(play(sources[name], options.scale)) for name in options.only or sources}
     publish("ageing", results)
 

@@ -27,11 +27,7 @@ from core.model import (
 from manager.controllers import new_controllers
 from manager.state.controller_runner import ControllerRunner
 from manager.state.store import Store, Transaction, encode_entry
-
-try:
-    from manager.transactions.services import create_service, update_service
-except ModuleNotFoundError:  # `benchmarks.versions` also runs this module with version 0.6.0
-    from manager.control.services import create_service, update_service
+from manager.transactions.services import create_service, update_service
 
 ROUNDS = 5
 _NOW = 1_800_000_000 * 10**9

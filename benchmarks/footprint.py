@@ -2,7 +2,7 @@
 
   current   this version with the Docker Engine
   native    this version with the native executor
-  released  version 0.6.0 with the Docker Engine
+  released  version 0.7.0 with the Docker Engine
   swarm     Docker Swarm
 
 pyswarm also has ten routes and the gateway, which Docker Swarm lacks. The containers themselves do not count, except
@@ -23,7 +23,7 @@ from benchmarks.versions import FromSource
 from core.model.routes import Route
 from core.settings.routes import ROUTER_NAME, route_labels
 from tests.support.lab.cluster import SERVE, new_hosts
-from tests.support.servers.versions import PROJECT, RELEASE_0_6, unpack
+from tests.support.servers.versions import PROJECT, unpack_last_release
 
 SERVICES, ROUTES = 25, 10
 SECONDS = 60.0
@@ -79,7 +79,7 @@ def main() -> None:
     parser.add_argument("--only", action="append", choices=("current", "native", "released", "swarm"))
     options = parser.parse_args()
     with TemporaryDirectory() as folder:
-        sources = {"current": PROJECT, "native": PROJECT, "released": unpack(RELEASE_0_6, Path(folder)), "swarm": None}
+        sources = {"current": PROJECT, "native": PROJECT, "released": unpack_last_release(Path(folder)), "swarm": None}
         results = {name: measure(sources[name], is_native=name == "native") for name in options.only or sources}
     publish("footprint", results)
 

@@ -1,6 +1,6 @@
 """Measures the memory of workers without tasks. `python -m benchmarks.idle_worker` prints JSON. It needs root.
 
-`current` is this version, `released` version 0.6.0, and `swarm` Docker Swarm. `docker_mb` counts the daemons of a
+`current` is this version, `released` version 0.7.0, and `swarm` Docker Swarm. `docker_mb` counts the daemons of a
 worker with the Docker Engine, and `native_mb` those of a worker without an engine. Each mapped file counts once.
 """
 
@@ -13,7 +13,7 @@ from benchmarks.report import publish, report_progress
 from benchmarks.target import DockerSwarm, all_pids, megabytes
 from benchmarks.versions import FromSource
 from tests.support.lab.cluster import new_hosts
-from tests.support.servers.versions import PROJECT, RELEASE_0_6, unpack
+from tests.support.servers.versions import PROJECT, unpack_last_release
 
 _REST = 90.0
 """Seconds before the measurement. A daemon may load further modules a minute after its start."""
@@ -35,7 +35,7 @@ def main() -> None:
     parser.add_argument("--only", action="append", choices=("current", "released", "swarm"))
     options = parser.parse_args()
     with TemporaryDirectory() as folder:
-        sources = {"current": PROJECT, "released": unpack(RELEASE_0_6, Path(folder)), "swarm": None}
+        sources = {"current": PROJECT, "released": unpack_last_release(Path(folder)), "swarm": None}
         results = {name: measure(sources[name]) for name in options.only or sources}
     publish("idle_worker", results)
 

@@ -1,7 +1,7 @@
 """Measures how long a dead node keeps its clients while there is no leader, and what its detection costs.
 
 Run it with `python -m benchmarks.lost_node`, as root. It prints JSON. Each of three hosts has a task of ten services,
-which share a network. Then the only manager loses power. This version, version 0.6.0 and Docker Swarm take turns.
+which share a network. Then the only manager loses power. This version, version 0.7.0 and Docker Swarm take turns.
 
   idle_cpu_percent  a worker's daemon before the power cut; for Docker Swarm, this is its engine
   port_per_s        requests on open connections to a published port, whose only task is on another node
@@ -26,7 +26,7 @@ from benchmarks.versions import FromSource
 from core.settings.routes import ROUTER_NAME
 from pyswarm.tools.dev import Host
 from tests.support.lab.cluster import SERVE, Cluster, fetch, new_hosts
-from tests.support.servers.versions import PROJECT, RELEASE_0_6, unpack
+from tests.support.servers.versions import PROJECT, unpack_last_release
 
 SERVICES = 10
 PORT, RATE_PORT = 8080, 8081
@@ -111,7 +111,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=3)
     rounds = parser.parse_args().rounds
     with TemporaryDirectory() as folder:
-        sources = {"released": unpack(RELEASE_0_6, Path(folder)), "current": PROJECT, "swarm": None}
+        sources = {"released": unpack_last_release(Path(folder)), "current": PROJECT, "swarm": None}
         ways = {way: partial(measure, source) for way, source in sources.items()}
         publish("lost_node", figures_in_turns(ways, rounds, "value"))
 

@@ -6,7 +6,7 @@ is the longest time between two responses with the status 200, on the published 
 take turns:
 
   floor     the engine stops a container and starts it again, without a cluster and so without a route
-  released  `stack deploy` in a cluster of one node with version 0.6.0
+  released  `stack deploy` in a cluster of one node with version 0.7.0
   current   the same with this version
 """
 
@@ -33,7 +33,7 @@ from tests.support.lab.host_registry import HostRegistry, registry_on
 from tests.support.lab.installations import Command
 from tests.support.lab.shop import script
 from tests.support.lab.stored_images import layer_of, runnable
-from tests.support.servers.versions import PROJECT, RELEASE_0_6, unpack
+from tests.support.servers.versions import PROJECT, unpack_last_release
 from tests.support.waiting import wait_for
 
 HOSTS = {"floor": "m3", "released": "m2", "current": "m1"}
@@ -136,7 +136,7 @@ def main() -> None:
         hosts = {way: cluster.host(name) for way, name in HOSTS.items()}
         registries = {way: stack.enter_context(registry_on(host, folder / way)) for way, host in hosts.items()}
         commands = {}
-        for way, source in (("released", unpack(RELEASE_0_6, folder / "source")), ("current", PROJECT)):
+        for way, source in (("released", unpack_last_release(folder / "source")), ("current", PROJECT)):
             cluster.start_daemon_from(source, HOSTS[way])
             command = Command(hosts[way], source)
             command.run("init", "--advertise-addr", hosts[way].address, *LONG_HEARTBEAT)

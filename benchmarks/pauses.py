@@ -1,9 +1,8 @@
 """Measures how long a backup pauses a container. `python -m benchmarks.pauses` prints JSON.
 
-The pause is the time between the engine's events `pause` and `unpause`. Three ways take turns:
+The pause is the time between the engine's events `pause` and `unpause`. Two ways take turns:
 
-  released   `pyswarm volume backup` on a node with version 0.4.0
-  current    the same on a node with this version
+  current    `pyswarm volume backup`
   floor      the engine's calls to pause and to unpause, with nothing between them
 
 The small volume has one file, to which a task appends. In PostgreSQL, pgbench updates random rows. Both run on ext4,
@@ -16,7 +15,6 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from functools import partial
-from pathlib import Path
 from typing import Any
 
 from benchmarks.report import in_turns, publish, report_progress
@@ -28,18 +26,14 @@ from tests.support.lab.cluster import CONFIG, HOST_NETWORK, LONG_HEARTBEAT, SWAR
 from tests.support.lab.databases import create_postgres, load_postgres
 from tests.support.servers.engine_api import EngineApi
 from tests.support.servers.repositories import CREDENTIALS
-from tests.support.servers.versions import RELEASE_0_4, unpack
 from tests.support.waiting import wait_for
 
-CURRENT, RELEASED = "w1", "w2"
-PORTS = {CURRENT: 5432, RELEASED: 5433}
-AIM = 0.25
-"""The limit of a small volume's pause on ext4, as a share of the released version's."""
+HOST = "w1"
+PORT = 5432
 DISK_MEGABYTES = 30_000
 APPEND = "while :; do echo row >> /data/rows; usleep 20000; done"
 
-Load = Callable[[str], AbstractContextManager[object]]
-"""Puts load on the service of a host."""
+Results = dict[str, Any]
 
 
 @contextmanager
@@ -47,9 +41,8 @@ def cluster_on(filesystem: str) -> Iterator[Cluster]:
     lab = Lab(CONFIG)
     with tempfile.TemporaryDirectory() as folder, mounted(CONFIG.root, filesystem, DISK_MEGABYTES):
         try:
-            lab.up(managers=1, workers=2)
+            lab.up(managers=1, workers=1)
             cluster = Cluster(lab)
-            cluster.start_daemon_from(unpack(RELEASE_0_4, Path(folder, "source")), RELEASED)
             cluster.form(*SWARM_POLICY, *LONG_HEARTBEAT)
             cluster.pyswarm("m1", "secret", "create", "keys", "-", input=CREDENTIALS)
             cluster.pyswarm("m1", "volume", "target", "create", "folder", f"{folder}/backups", "--secret", "keys")
@@ -69,55 +62,46 @@ def pause_of(cluster: Cluster, host: str, action: Callable[[], object]) -> float
     return (resumed - paused) / 1e6
 
 
-def compare(cluster: Cluster, case: str, loaded: Load, rounds: int) -> dict[str, Any]:
-    """Measure the services and volumes with the names `CASE-HOST`. Then remove the services."""
-    engine = EngineApi(cluster.host(CURRENT).path(ENGINE_SOCKET))
-    (container,) = cluster.containers(CURRENT)
+def compare(cluster: Cluster, name: str, loaded: Callable[[], AbstractContextManager[object]], rounds: int) -> Results:
+    """Measure the service and the volume with this name, under the load of `loaded`. Then remove the service."""
+    engine = EngineApi(cluster.host(HOST).path(ENGINE_SOCKET))
+    (container,) = cluster.containers(HOST)
 
     def pause_and_unpause() -> None:
         engine.request("POST", f"/containers/{container}/pause")
         engine.request("POST", f"/containers/{container}/unpause")
 
-    def back_up(host: str) -> None:
-        cluster.pyswarm("m1", "volume", "backup", f"{case}-{host}")
+    def back_up() -> None:
+        cluster.pyswarm("m1", "volume", "backup", name)
 
-    def measure(host: str, action: Callable[[], None]) -> float:
-        with loaded(host):
-            pause = pause_of(cluster, host, action)
-        report_progress(f"{case} on {host}: {pause:.0f} ms")
+    def measure(action: Callable[[], None]) -> float:
+        with loaded():
+            pause = pause_of(cluster, HOST, action)
+        report_progress(f"{name}: {pause:.0f} ms")
         return pause
 
-    for host in PORTS:
-        cluster.pyswarm("m1", "volume", "update", f"{case}-{host}", "--backup", "folder cron=0 0 29 2 *")
-        back_up(host)  # creates the repository and the mirror
-    ways = {
-        "released": partial(measure, RELEASED, partial(back_up, RELEASED)),
-        "current": partial(measure, CURRENT, partial(back_up, CURRENT)),
-        "floor": partial(measure, CURRENT, pause_and_unpause),
-    }
+    cluster.pyswarm("m1", "volume", "update", name, "--backup", "folder cron=0 0 29 2 *")
+    back_up()  # creates the repository and the mirror
+    ways = {"current": partial(measure, back_up), "floor": partial(measure, pause_and_unpause)}
     results = in_turns(ways, rounds, "ms")
-    cluster.pyswarm("m1", "service", "rm", *(f"{case}-{host}" for host in PORTS))
-    wait_for("the tasks have ended", lambda: not any(map(cluster.containers, PORTS)))
+    cluster.pyswarm("m1", "service", "rm", name)
+    wait_for("the task has ended", lambda: not cluster.containers(HOST))
     return results
 
 
-def small(cluster: Cluster, options: argparse.Namespace) -> dict[str, Any]:
-    for host in PORTS:
-        name = f"small-{host}"
-        flags = (f"--name={name}", f"--mount=source={name},target=/data", f"--constraint=node.hostname=={host}")
-        quick = ("--no-resolve-image", "--stop-signal=KILL", "--detach", *HOST_NETWORK)
-        cluster.pyswarm("m1", "service", "create", *flags, *quick, "busybox", "sh", "-c", APPEND)
-        cluster.wait_running(name, 1)
+def small(cluster: Cluster, options: argparse.Namespace) -> Results:
+    flags = ("--name=small", "--mount=source=small,target=/data", f"--constraint=node.hostname=={HOST}")
+    quick = ("--no-resolve-image", "--stop-signal=KILL", "--detach", *HOST_NETWORK)
+    cluster.pyswarm("m1", "service", "create", *flags, *quick, "busybox", "sh", "-c", APPEND)
+    cluster.wait_running("small", 1)
     return compare(cluster, "small", nullcontext, options.rounds)
 
 
-def postgres(cluster: Cluster, options: argparse.Namespace) -> dict[str, Any]:
+def postgres(cluster: Cluster, options: argparse.Namespace) -> Results:
     load_postgres(cluster)
-    for host, port in PORTS.items():
-        name = f"postgres-{host}"
-        database = create_postgres(cluster, name, port, name, f"--constraint=node.hostname=={host}")
-        fill(cluster, database, options.megabytes, port)
-    return compare(cluster, "postgres", lambda host: load(cluster, options.rate, PORTS[host]), options.rounds)
+    database = create_postgres(cluster, "postgres", PORT, "postgres", f"--constraint=node.hostname=={HOST}")
+    fill(cluster, database, options.megabytes, PORT)
+    return compare(cluster, "postgres", lambda: load(cluster, options.rate, PORT), options.rounds)
 
 
 def main() -> None:
@@ -134,8 +118,6 @@ def main() -> None:
         with cluster_on(filesystem) as cluster:
             for name in options.only or cases:
                 results[f"{name} on {filesystem}"] = cases[name](cluster, options)
-    if judged := results.get("small on ext4"):
-        judged["verdict"] = f"{'kept' if judged['ratio: current'] <= AIM else 'MISSED'}: <= {AIM}"
     publish("pauses", results)
 
 

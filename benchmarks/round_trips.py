@@ -1,4 +1,4 @@
-"""Counts the round trips of commands from a far laptop, with this version and with version 0.6.0. It prints JSON.
+"""Counts the round trips of commands from a far laptop, with this version and with version 0.7.0. It prints JSON.
 
 `python -m benchmarks.round_trips` needs root and openssh-server. Each command runs without delay, and with 160 ms more
 for each round trip. The difference of its shortest times, divided by 160 ms, is the number of round trips. So those of
@@ -18,7 +18,7 @@ from benchmarks.report import publish, report_progress
 from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.laptops import enable_gateway, new_token
 from tests.support.lab.links import THIS_MACHINE, far_away
-from tests.support.servers.versions import PROJECT, RELEASE_0_6, unpack
+from tests.support.servers.versions import PROJECT, unpack_last_release
 from tests.support.system.ssh import Laptop
 
 DELAY_MS = 160
@@ -104,7 +104,7 @@ def main() -> None:
     options = parser.parse_args()
     results = {}
     with TemporaryDirectory() as folder:
-        sources = {"released": unpack(RELEASE_0_6, Path(folder, "source")), "current": PROJECT}
+        sources = {"released": unpack_last_release(Path(folder, "source")), "current": PROJECT}
         for version in [options.only] if options.only else sources:
             results[version] = measure(Path(folder, version), sources[version], options)
     publish("round_trips", results)

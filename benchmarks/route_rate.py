@@ -1,4 +1,4 @@
-"""Compares the rate of GET requests through a route with that of version 0.6.0. It prints JSON.
+"""Compares the rate of GET requests through a route with that of version 0.7.0. It prints JSON.
 
 Run it with `python -m benchmarks.route_rate`, as root. Two clusters of one node take turns. wrk sends HTTPS requests on
 open connections to two tasks with a fixed response.
@@ -15,7 +15,7 @@ from core.settings.routes import ROUTER_NAME
 from tests.support.lab.cluster import LONG_HEARTBEAT, SERVE, Cluster, new_hosts
 from tests.support.lab.installations import Command
 from tests.support.lab.routes import wait_for_status
-from tests.support.servers.versions import PROJECT, RELEASE_0_6, unpack
+from tests.support.servers.versions import PROJECT, unpack_last_release
 
 URL = f"https://{HOST}/"
 
@@ -39,7 +39,7 @@ def main() -> None:
     rounds = parser.parse_args().rounds
     with TemporaryDirectory() as folder, new_hosts(managers=2, workers=0) as cluster:
         ways = {}
-        for way, name, source in (("released", "m2", unpack(RELEASE_0_6, Path(folder))), ("current", "m1", PROJECT)):
+        for way, name, source in (("released", "m2", unpack_last_release(Path(folder))), ("current", "m1", PROJECT)):
             serve(cluster, name, source)
             hosts_file = Path(folder, f"{way}.hosts")
             hosts_file.write_text(f"{cluster.host(name).address} {HOST}\n")

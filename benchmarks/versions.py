@@ -1,7 +1,7 @@
-"""Runs the benchmarks `changes`, `logs`, `rolling` and `takeover` with this version and with version 0.6.0.
+"""Runs the benchmarks `changes`, `logs`, `rolling` and `takeover` with this version and with version 0.7.0.
 
 Run it with `python -m benchmarks.versions`, which prints JSON; `logs` and `rolling` need root. The versions take turns,
-and the same code measures both. For each figure, `ratio: current` is the median of this version's ratios to 0.6.0, so
+and the same code measures both. For each figure, `ratio: current` is the median of this version's ratios to 0.7.0, so
 less than 1 is faster.
 """
 
@@ -21,7 +21,7 @@ from benchmarks.report import figures_in_turns, publish, report_progress
 from benchmarks.target import Pyswarm
 from pyswarm.tools.dev import Host
 from tests.support.lab.cluster import Cluster, new_hosts
-from tests.support.servers.versions import PROJECT, RELEASE_0_6, unpack
+from tests.support.servers.versions import PROJECT, unpack_last_release
 
 Figures = dict[str, float]
 
@@ -104,7 +104,7 @@ def main() -> None:
     options = parser.parse_args()
     results = {}
     with TemporaryDirectory() as folder:
-        sources = {"released": unpack(RELEASE_0_6, Path(folder)), "current": PROJECT}
+        sources = {"released": unpack_last_release(Path(folder)), "current": PROJECT}
         for name in options.only or MEASURES:
             ways = {way: partial(measured, name, way, source, options) for way, source in sources.items()}
             results[name] = figures_in_turns(ways, options.rounds, UNITS[name])

@@ -24,13 +24,14 @@ each_recording = pytest.mark.parametrize("recording", RECORDINGS, ids=str)
 
 ADDED_KINDS = {
     "0.1.0": "cluster node service task secret config",
-    "0.1.0-format-3": "network attached_container",
+    "0.1.0-format-3": "network",
+    "0.2.0": "attached_container",
     "0.3.0": "volume backup_target image path router certificate",
     "0.4.0": "release notifier team user gateway",
     "0.6.0": "environment",
     "unreleased": "",
 }
-"""The kinds of stored objects, by the first recording that has them."""
+"""The kinds of stored objects, by the first recording whose API showed them."""
 
 MAY_DIFFER = (
     # Migrations and the nodes' reports write objects.
@@ -44,9 +45,11 @@ MAY_DIFFER = (
     "node.Status.Message",
     "volume.Size",
     "image.Holders.Error",
+    "image.Holders.State",
     "image.Problem",
     # These are computed for each request, from the tasks and the time.
     "release.Services.Findings*",
+    "release.Services.Progress",
     "route.Findings*",
 )
 """Patterns for the places at which this version may show other values."""
@@ -115,6 +118,12 @@ def running_tasks(manager: RecordedNode, service_id: str) -> list[Any]:
     return [task for task in tasks if (task["ServiceID"], task["Status"]["State"]) == (service_id, "running")]
 
 
+def check_images(shown: Shown) -> None:
+    """Check that the manager has each image's blobs. No other node can copy them."""
+    for image in objects_of("image", shown):
+        assert [holder["State"] for holder in image["Holders"]].count("complete") == 1
+
+
 def check_confidential_values(manager: RecordedNode, recording: Recording) -> None:
     """Check what the API never shows."""
     store = read_copy(manager.back_up(), PASSPHRASE)
@@ -154,6 +163,7 @@ def test_nodes_open_their_files_and_keep_each_object(tmp_path: Path, recording: 
         assert unexpected(recording.shown, shown, MAY_DIFFER) == []
         tasks = {task["ID"] for task in objects_of("task", shown) if task["ServiceID"] != probe_id}
         assert tasks == {task["ID"] for task in objects_of("task", recording.shown)}
+        check_images(shown)
         check_confidential_values(manager, recording)
         if can_roll_back(recording):
             check_rollback(manager)
@@ -165,8 +175,7 @@ def test_backup_is_restored_with_each_object(tmp_path: Path, recording: Recordin
         run_task_on_each_node(manager)
         shown = manager.show(recording.kinds)
         assert unexpected(recording.shown, shown, (*MAY_DIFFER, *MAY_DIFFER_AFTER_RESTORE)) == []
-        for image in objects_of("image", shown):
-            assert [holder["State"] for holder in image["Holders"]] == ["complete"]
+        check_images(shown)
         check_confidential_values(manager, recording)
 
 

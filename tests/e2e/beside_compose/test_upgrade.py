@@ -1,24 +1,22 @@
-"""Programs that version 0.5.0 has deployed keep their data, which depends on a host name or is in an unnamed volume."""
+"""Programs from the last release keep their data, which depends on a host name or is in an unnamed volume."""
 
 from pathlib import Path
 
 import pytest
 
-from core.formats import FORMAT
 from tests.e2e.beside_compose.events import Event, cause
 from tests.e2e.beside_compose.programs import RABBITMQ, WORDPRESS, Program
 from tests.e2e.beside_compose.sides import Pyswarm, let_node_report
 from tests.support.lab.cluster import new_hosts
 from tests.support.lab.installations import upgrade
-from tests.support.servers.versions import PROJECT, RELEASE_0_5, unpack
-from tests.support.waiting import wait_for
+from tests.support.servers.versions import PROJECT, unpack_last_release
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 
 
 @pytest.mark.parametrize("program", [RABBITMQ, WORDPRESS], ids=str)
-def test_data_from_0_5_survives_the_upgrade_and_a_reboot(tmp_path: Path, program: Program) -> None:
-    source = unpack(RELEASE_0_5, tmp_path / "released")
+def test_data_of_the_last_release_survives_the_upgrade_and_a_reboot(tmp_path: Path, program: Program) -> None:
+    source = unpack_last_release(tmp_path / "released")
     with new_hosts(managers=1, workers=0) as cluster:
         side = Pyswarm(cluster, tmp_path, source)
         program.install(side)
@@ -29,7 +27,6 @@ def test_data_from_0_5_survives_the_upgrade_and_a_reboot(tmp_path: Path, program
 
         upgrade(cluster, "m1")
         side.source = PROJECT
-        wait_for("the feature level is new", lambda: cluster.api("m1").get("/swarm")["FeatureLevel"] == FORMAT)
         let_node_report()
         assert side.engine.running() == containers
 

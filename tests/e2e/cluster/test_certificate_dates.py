@@ -5,7 +5,6 @@ A daemon's clock steps together with that of its TLS libraries, as on a real ser
 
 import subprocess
 import time
-from pathlib import Path
 
 import pytest
 
@@ -16,7 +15,7 @@ from tests.support.lab.clocks import CLOCK_FILE, set_clock, start_with_clock
 from tests.support.lab.cluster import LONG_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.volumes import volumes
 from tests.support.saved_credentials import load_credentials
-from tests.support.servers.versions import PROJECT, RELEASE_0_6, unpack
+from tests.support.servers.versions import PROJECT
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.programs("gcc"), pytest.mark.timeout(900)]
@@ -64,22 +63,15 @@ def wait_for_sessions(cluster: Cluster, *names: str) -> None:
         wait_for(f"{name} has a session", ignoring_errors(lambda name=name: is_connected(name)), timeout=180)
 
 
-@pytest.mark.parametrize("version", ["current", "0.6.0"])
-def test_cluster_is_ready_after_the_only_managers_clock_was_ahead(tmp_path: Path, preload: str, version: str) -> None:
-    """The worker's clock is wrong too if it has 0.6.0, so that both nodes store certificates that are not valid yet."""
-    source = PROJECT if version == "current" else unpack(RELEASE_0_6, tmp_path / "released")
-    wrong = ["m1"] if version == "current" else ["m1", "w1"]
+def test_cluster_is_ready_after_the_only_managers_clock_was_ahead(preload: str) -> None:
     with new_hosts(managers=1, workers=1) as cluster:
         for name in ("m1", "w1"):
-            start_with_clock(cluster, name, 0, preload, f"PYTHONPATH={source}")
+            start_with_clock(cluster, name, 0, preload)
         cluster.form(*LONG_HEARTBEAT)
         cluster.serve("web", 2, 8080)
-        for name in wrong:
-            set_clock(cluster, name, 80 * DAY)
-        for name in wrong:
-            wait_for_early_certificate(cluster, name)
-        for name in wrong:
-            set_clock(cluster, name, 0)
+        set_clock(cluster, "m1", 80 * DAY)
+        wait_for_early_certificate(cluster, "m1")
+        set_clock(cluster, "m1", 0)
 
         for name in ("m1", "w1"):
             cluster.stop_daemon(name)

@@ -1,7 +1,6 @@
 """Nodes that cannot encrypt, in a cluster that has encrypted networks."""
 
 import json
-from pathlib import Path
 
 import pytest
 
@@ -11,12 +10,10 @@ from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
 from tests.support.lab.containers import SERVER, containers
 from tests.support.lab.encrypted_traffic import captured
 from tests.support.lab.encryption import userspace_wireguard
-from tests.support.servers.versions import RELEASE_0_2, unpack
 from tests.support.waiting import wait_for
 from worker.network.tunnel.wireguard import encryption_problem
 
 NO_KERNEL = "the kernel has no WireGuard"
-OLD = "its version of pyswarm does not support encrypted networks: update pyswarm"
 pytestmark = [
     pytest.mark.lab,
     pytest.mark.nightly,
@@ -31,14 +28,13 @@ def check(cluster: Cluster, name: str, *flags: str) -> tuple[str, str]:
     return row["Status"], row["Details"]
 
 
-def test_node_without_wireguard_and_old_node_get_no_such_task_or_network(tmp_path: Path) -> None:
-    with new_hosts(1, 2) as cluster:
+def test_node_without_wireguard_gets_no_such_task_or_network() -> None:
+    with new_hosts(1, 1) as cluster:
         assert [check(cluster, "w1", *flags)[0] for flags in ((), ("--encrypt-networks",))] == ["warning", "error"]
         assert NO_KERNEL in check(cluster, "w1")[1]
-        cluster.start_daemon_from(unpack(RELEASE_0_2, tmp_path), "w2")
-        for name, refusal in (("w1", NO_KERNEL), ("w2", "update pyswarm")):
-            assert refusal in cluster.pyswarm(name, "init", "--encrypt-networks", check=False)
-            assert cluster.api(name).get("/info")["Swarm"]["LocalNodeState"] == "inactive"
+        cluster.start_daemons("w1")
+        assert NO_KERNEL in cluster.pyswarm("w1", "init", "--encrypt-networks", check=False)
+        assert cluster.api("w1").get("/info")["Swarm"]["LocalNodeState"] == "inactive"
         with userspace_wireguard():
             cluster.start_daemons("m1")
             status, details = check(cluster, "m1", "--encrypt-networks")
@@ -60,22 +56,12 @@ def test_node_without_wireguard_and_old_node_get_no_such_task_or_network(tmp_pat
 
         explained = cluster.pyswarm("m1", "service", "explain", "inner", check=False)
         print(explained)
-        for name, reason in (("w1", NO_KERNEL), ("w2", OLD)):
-            assert reason in " ".join(explained.split())
-            assert reason in cluster.pyswarm("m1", "node", "inspect", "--pretty", name)
-            host = cluster.host(name)
-            wait_for("no VXLAN device", lambda host=host: not host.run("ip", "link", "show", "type", "vxlan").stdout)
-            run = ("docker", "--host", f"unix://{DEFAULT_SOCKET}", "run", "--network=back", "busybox", "true")
-            assert reason in host.run(*run, check=False).stderr.decode()
-
-
-def test_leader_of_the_last_release_refuses_an_encrypted_network(tmp_path: Path) -> None:
-    with userspace_wireguard(), new_hosts(2, 0) as cluster:
-        cluster.start_daemon_from(unpack(RELEASE_0_2, tmp_path), "m1")
-        cluster.form()
-        for name in ("m1", "m2"):
-            refused = cluster.pyswarm(name, "network", "create", "--opt=encrypted", "back", check=False)
-            assert "no node of the cluster supports encrypted networks" in refused
+        assert NO_KERNEL in " ".join(explained.split())
+        assert NO_KERNEL in cluster.pyswarm("m1", "node", "inspect", "--pretty", "w1")
+        host = cluster.host("w1")
+        wait_for("no VXLAN device", lambda: not host.run("ip", "link", "show", "type", "vxlan").stdout)
+        run = ("docker", "--host", f"unix://{DEFAULT_SOCKET}", "run", "--network=back", "busybox", "true")
+        assert NO_KERNEL in host.run(*run, check=False).stderr.decode()
 
 
 def test_closed_port_is_named_and_tasks_leave_a_node_that_loses_wireguard() -> None:

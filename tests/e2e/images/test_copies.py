@@ -1,4 +1,4 @@
-"""Stored images through power cuts, full disks, the clean-up, backups and mixed versions."""
+"""Stored images through power cuts, full disks, the clean-up and backups."""
 
 import io
 import os
@@ -18,7 +18,6 @@ from pyswarm.tools.dev.init import ENGINE_SOCKET
 from tests.support.data.pushes import Build, build_of
 from tests.support.lab.cluster import LONG_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.project_stacks import Project
-from tests.support.servers.versions import RELEASE_0_2, unpack
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
@@ -202,16 +201,3 @@ def test_restored_cluster_runs_its_builds(tmp_path: Path, with_images: bool) -> 
             project.run("deploy", "--detach")
         wait_for_version(project, 1)
         wait_for("the files", ignoring_errors(lambda: project.shell("files", "cat /www/index") == "page"))
-
-
-def test_node_of_the_last_release_gets_no_copy_and_no_task(tmp_path: Path) -> None:
-    with new_hosts(1, 1) as cluster:
-        cluster.start_daemon_from(unpack(RELEASE_0_2, tmp_path / "release"), "w1")
-        cluster.form()
-        built_project(cluster, tmp_path / "project", 1, node="w1").run("deploy", "--detach")
-        assert [(holders(image), image["Problem"]) for image in images(cluster)] == [({"m1"}, "")]
-        assert "update pyswarm on that node" in cluster.pyswarm("m1", "service", "explain", "shop_web", check=False)
-        cluster.stop_daemon("w1")
-        cluster.start_daemons("w1")
-        cluster.wait_running("shop_web", 1)
-        wait_for("the second copy", lambda: holders(images(cluster)[0]) == {"m1", "w1"})

@@ -1,16 +1,14 @@
-"""Tasks find the kind of node that they need, also under a released leader, and a node changes its kind."""
+"""Tasks find the kind of node that they need, and a node changes its kind."""
 
 import os
 import subprocess
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from pyswarm.tools.dev.init import ENGINE_SOCKET
 from tests.support.lab.cluster import LONG_HEARTBEAT, PYSWARM, SERVE, SLOW_HEARTBEAT, Cluster, new_hosts
-from tests.support.lab.native_hosts import create, ended, outcome
-from tests.support.servers.versions import RELEASE_0_2, unpack
+from tests.support.lab.native_hosts import create
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
@@ -40,16 +38,6 @@ def test_task_goes_to_an_engine_or_explain_names_the_feature(hosts: Cluster) -> 
     assert "has no Docker Engine, which the task needs for the log driver syslog" in explanation(hosts, "waiting")
     hosts.pyswarm("m1", "service", "update", "--log-driver=local", "waiting")
     hosts.wait_running("waiting", 1)
-
-
-def test_native_node_works_under_a_released_leader_and_ignores_no_option(hosts: Cluster, tmp_path: Path) -> None:
-    hosts.start_daemon_from(unpack(RELEASE_0_2, tmp_path), "m1")
-    hosts.form(*SLOW_HEARTBEAT)
-    hosts.serve("web", 1, 8080, "m1", "--constraint=engine.labels.pyswarm.executor==native")
-    assert hosts.answers(hosts.host("m1"), 8080, 1)
-    create(hosts, "tagged", "true", ON_W1, "--restart-condition=none", "--log-driver=json-file", "--log-opt=labels=a")
-    state, _, error = outcome(ended(hosts, "tagged")[0])
-    assert (state, "the log option labels" in error) == ("rejected", True), error
 
 
 def states_on(cluster: Cluster, name: str) -> set[str]:

@@ -15,7 +15,6 @@ from core.linux.dns_link import DNS_LINK
 from pyswarm.tools.dev import Host
 from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, accepts, end, new_hosts
 from tests.support.lab.containers import Container, containers
-from tests.support.servers.versions import RELEASE_0_2, unpack
 from tests.support.waiting import wait_for
 from worker.network.dns.rules import QUERIES
 
@@ -47,10 +46,9 @@ print(*getattr(dns.query, sys.argv[1])(query, sys.argv[2], 10).answer[0])
 
 
 @pytest.fixture(scope="module")
-def released(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """Return one host with the last release, whose relay listens on port 53 of the host, and the service `client`."""
+def cluster() -> Iterator[Cluster]:
+    """Return one host with the service `client`."""
     with new_hosts(managers=1, workers=0) as hosts:
-        hosts.start_daemon_from(unpack(RELEASE_0_2, tmp_path_factory.mktemp("release")), "m1")
         hosts.form(*SLOW_HEARTBEAT)
         hosts.pyswarm("m1", "network", "create", "--opt", "com.docker.network.driver.mtu=1000", "back")
         flags = ("--name", "client", "--network", "back", "--dns", hosts.host("m1").address, "--restart-delay", "0s")
@@ -86,27 +84,6 @@ def dnsmasq(host: Host) -> Iterator[None]:
             yield
         finally:
             end(server)
-
-
-@pytest.fixture(scope="module")
-def upgrade(released: Cluster) -> tuple[Container, Container]:
-    """Upgrade the host. Return the container that has resolved names before, and the one that does afterwards."""
-    host, before = released.host("m1"), resolving_client(released)
-    old = relays(host)
-    released.stop_daemon("m1")
-    released.start_daemons("m1")
-    wait_for("the relay is replaced", lambda: relays(host) and not relays(host) & old)
-    return before, resolving_client(released)
-
-
-@pytest.fixture
-def cluster(released: Cluster, upgrade: tuple[Container, Container]) -> Cluster:
-    return released
-
-
-def test_container_of_the_last_release_resolves_names_after_an_upgrade(upgrade: tuple[Container, Container]) -> None:
-    before, after = upgrade
-    assert after.id == before.id
 
 
 def test_dns_server_of_the_host_starts_after_the_relay_and_before_it(cluster: Cluster) -> None:

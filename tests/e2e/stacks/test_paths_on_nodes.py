@@ -1,4 +1,4 @@
-"""A folder of a project keeps its data through power cuts, new deployments and the update from the last release."""
+"""A folder of a project keeps its data through power cuts, new deployments and the upgrade from the last release."""
 
 from pathlib import Path
 
@@ -6,8 +6,8 @@ import pytest
 
 from tests.e2e.stacks.path_stacks import PROJECT, places, stack, write_project
 from tests.support.lab.cluster import LONG_HEARTBEAT, new_hosts
-from tests.support.servers.versions import PROJECT as SOURCE
-from tests.support.servers.versions import RELEASE_0_2, unpack
+from tests.support.lab.installations import Command, upgrade
+from tests.support.servers.versions import unpack_last_release
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
@@ -38,23 +38,21 @@ def test_task_waits_for_the_node_with_its_folder() -> None:
 
 
 def test_stack_of_the_last_release_keeps_its_tasks(tmp_path: Path) -> None:
+    source = unpack_last_release(tmp_path)
     with new_hosts(managers=1, workers=1) as cluster:
-        m1, w1 = cluster.hosts
+        m1 = cluster.host("m1")
         for host in cluster.hosts:
-            cluster.start_daemon_from(unpack(RELEASE_0_2, tmp_path / host.name), host.name)
             write_project(host, db="./data:/data")
             host.path(DATA).mkdir()
-        cluster.form(*LONG_HEARTBEAT)
-        stack(m1, "deploy")
+        cluster.form_from(source, *LONG_HEARTBEAT)
+        Command(m1, source).run("stack", "deploy", "--resolve-image=never", "-c", f"{PROJECT}/compose.yml", "shop")
         (task,), (home,) = cluster.wait_running("shop_db", 1), places(cluster, "shop_db", 1)
-        for host in (m1, w1):
-            cluster.stop_daemon(host.name)
-            cluster.start_daemon_from(SOURCE, host.name)
-            cluster.wait_ready(2)
-            assert "restarts its tasks" not in stack(m1, "plan")
-            stack(m1, "deploy", "--detach=false")
-            listing = ("path", "ls", "--format", "{{.Home}}")
-            wait_for("the home", lambda listing=listing: cluster.pyswarm("m1", *listing).strip() == home)
-            assert [item["ID"] for item in cluster.tasks("shop_db")] == [task["ID"]]
+        for name in ("m1", "w1"):
+            upgrade(cluster, name)
+
+        assert "restarts its tasks" not in stack(m1, "plan")
+        stack(m1, "deploy", "--detach=false")
+        wait_for("the home", lambda: cluster.pyswarm("m1", "path", "ls", "--format", "{{.Home}}").strip() == home)
+        assert [item["ID"] for item in cluster.tasks("shop_db")] == [task["ID"]]
         cluster.pyswarm("m1", "service", "update", "--force", "shop_db")
         assert places(cluster, "shop_db", 1) == [home]

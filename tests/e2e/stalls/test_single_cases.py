@@ -1,4 +1,4 @@
-"""Single stalls and a drain with default settings: on three managers, and on two workers of a released version."""
+"""Single stalls and a drain with default settings, on three managers."""
 
 import time
 from collections import Counter
@@ -12,12 +12,10 @@ import pytest
 from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
 from tests.support.lab.engine_log import Container, EngineLog, recording
 from tests.support.lab.shop import HOST, SERVE, Requests, Shop, cgi, script, steady_requests, web, with_migration
-from tests.support.servers.versions import RELEASE_0_4, RELEASE_0_5, RELEASE_0_6, unpack, version_in
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
 
-RELEASED_WORKERS = {"workers_of_0_4": RELEASE_0_4, "workers_of_0_5": RELEASE_0_5, "workers_of_0_6": RELEASE_0_6}
 PORT = 8080
 STALL = 30
 """Seconds. This is longer than a single task waits for its node, and shorter than a migration or cron run waits."""
@@ -25,20 +23,10 @@ EARLIEST_REPLACEMENT = 18
 """A single task waits 20 s. Its node's last heartbeat can be a period older than the stall."""
 
 
-@pytest.fixture(scope="module", params=["managers", *RELEASED_WORKERS])
-def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    if request.param == "managers":
-        with new_hosts(managers=3, workers=0) as cluster:
-            cluster.form()
-            yield cluster
-        return
-    source = unpack(RELEASED_WORKERS[request.param], tmp_path_factory.mktemp("released"))
-    with new_hosts(managers=1, workers=2) as cluster:
-        cluster.start_daemon_from(source, "w1")
-        cluster.start_daemon_from(source, "w2")
+@pytest.fixture(scope="module")
+def nodes() -> Iterator[Cluster]:
+    with new_hosts(managers=3, workers=0) as cluster:
         cluster.form()
-        assert cluster.nodes()["w1"]["Description"]["PyswarmVersion"] == version_in(source)
-        cluster.pyswarm("m1", "node", "update", "--availability", "pause", "m1")  # so the workers get all tasks
         yield cluster
 
 
@@ -176,12 +164,8 @@ def test_start_first_task_serves_until_its_slow_replacement_is_ready(shop: Shop,
         assert new.stopped is None
 
 
-def test_drain_fails_no_request_of_a_start_first_service_with_one_replica(
-    shop: Shop, engines: EngineLog, request: pytest.FixtureRequest
-) -> None:
+def test_drain_fails_no_request_of_a_start_first_service_with_one_replica(shop: Shop, engines: EngineLog) -> None:
     service = site("sleep 3; " + cgi("sleep ${QUERY_STRING:-0}; echo; echo done"))
-    if request.node.callspec.params["nodes"] == "workers_of_0_4":
-        service["stop_grace_period"] = "15s"  # these workers know no drain timeout
     shop.deploy({"web": service})
     drained = engines.wait_for("shop_web").host
     try:

@@ -1,21 +1,18 @@
 """The jobs BACKUP and RESTORE on targets that earlier versions, other clusters and other volumes use too."""
 
 import asyncio
-import os
-import subprocess
-import sys
 from collections.abc import AsyncIterator
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
 from core.model import Volume
 from core.settings.volumes import BACKUP, BACKUP_MODE
 from tests.e2e.volumes.backup_node import BackupNode, backup_node_on
+from tests.support.recordings.recording import RECORDINGS, TARGETS
+from tests.support.recordings.targets import MODES, OTHER_VOLUME, OWN_VOLUME, OWNER
 from tests.support.servers.engine import engine
-from tests.support.servers.repositories import CREDENTIALS, new_repository
-from tests.support.servers.versions import PROJECT, RELEASE_0_3, RELEASE_0_4, RELEASE_0_5, RELEASE_0_6, unpack
+from tests.support.servers.repositories import new_repository
 from tests.support.waiting import eventually
 from worker.volumes.restic import Repository
 
@@ -30,28 +27,17 @@ async def home(engine, tmp_path) -> AsyncIterator[BackupNode]:
         yield found
 
 
-def back_up_with(source: Path, folder: Path, repository: str, mode: str, volume_id: str) -> None:
-    """Back up a file with the volume's id and the mode, with the code in `source`."""
-    folder.mkdir(exist_ok=True)
-    (folder / "rows").write_text(f"{volume_id} {mode}")
-    os.chown(folder, 999, 998)
-    script = PROJECT / "tests/support/processes/backup_job.py"
-    command = [sys.executable, "-P", script, folder, repository, mode, volume_id]
-    subprocess.run(command, input=CREDENTIALS, env=os.environ | {"PYTHONPATH": str(source)}, check=True)
-
-
-@pytest.mark.parametrize("release", [RELEASE_0_3, RELEASE_0_4, RELEASE_0_5, RELEASE_0_6], ids=str)
-async def test_backups_of_earlier_versions_are_restored_and_expire(release, home, tmp_path):
-    source = unpack(release, tmp_path / "source")
-    own_id = home.job.volume_id
-    for mode, folder in (("pause", "data"), ("live", "_data")):
-        for volume_id in (own_id, "staging"):
-            await asyncio.to_thread(back_up_with, source, tmp_path / folder, home.job.repository, mode, volume_id)
+@pytest.mark.parametrize("recording", [item for item in RECORDINGS if "backup_target" in item.kinds], ids=str)
+async def test_backups_of_earlier_versions_are_restored_and_expire(recording, home, tmp_path):
+    recording.unpack(tmp_path / "recording")
+    for mode in MODES:
+        repository = tmp_path / "recording" / TARGETS / mode
+        home.job = replace(home.job, repository=str(repository), tag=Volume(OWN_VOLUME).data_tag)
         data, _ = await home.restore()
-        assert (data / "rows").read_text() == f"{own_id} {mode}"
-        assert (data.stat().st_uid, data.stat().st_gid) == (999, 998)
+        assert (data / "rows").read_text() == f"{OWN_VOLUME} {mode}"
+        assert (data.stat().st_uid, data.stat().st_gid) == OWNER
     result = await home.back_up({BACKUP: "target keep=1"})
-    assert [item.owner for item in result.snapshots] == ["staging", "staging", own_id]
+    assert [item.owner for item in result.snapshots] == [OTHER_VOLUME, OTHER_VOLUME, OWN_VOLUME]
 
 
 async def test_two_scheduled_uploads_run_at_once_and_a_manual_one_does_not_wait(home, tmp_path, monkeypatch):

@@ -13,11 +13,10 @@ import pytest
 
 from pyswarm.tools.dev import Host, LabError
 from tests.support.data.file_trees import MEGABYTE, describe, fill, mapped, overwrite_secretly
-from tests.support.lab.cluster import HOST_NETWORK, LONG_HEARTBEAT, Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster import HOST_NETWORK, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.databases import Database, create_postgres, postgres_cluster
 from tests.support.lab.moves import catch, copy_folder, data_folder, inspect, limited, receives, wait_for_end
 from tests.support.lab.volumes import wait_for_explanation
-from tests.support.servers.versions import RELEASE_0_2, unpack
 from tests.support.waiting import wait_for
 from worker.volumes.disk import COPIES
 
@@ -118,22 +117,6 @@ def test_source_names_the_stopped_task_without_a_leader_and_the_move_then_contin
         assert wait_for_end(cluster, NAME)["Hostname"] == "m1"
         wait_for("the task runs on the target", lambda: cluster.containers("m1"))
         assert warning not in cluster.pyswarm("w1", "info", check=False)
-
-
-def test_move_works_after_an_update_without_published_ports(tmp_path: Path) -> None:
-    source = unpack(RELEASE_0_2, tmp_path)  # its relay knows no connections for bulk data
-    with new_hosts(1, 1) as cluster:
-        for host in cluster.hosts:
-            cluster.start_daemon_from(source, host.name)
-        cluster.form(*LONG_HEARTBEAT)
-        flags = ("--name", "app", "--mount", f"source={NAME},target=/data", "--stop-grace-period", "0s", *HOST_NETWORK)
-        cluster.pyswarm("m1", "service", "create", *flags, "busybox", "sleep", "9999")
-        for host in cluster.hosts:
-            cluster.stop_daemon(host.name)
-            cluster.start_daemons(host.name)
-        target = home_and_others(cluster)[1]
-        start_move(cluster, target)
-        assert wait_for_end(cluster, NAME)["Hostname"] == target.name
 
 
 @contextmanager

@@ -1,14 +1,15 @@
-"""A cluster of the last release, which has no homes of volumes, is updated while a database runs."""
+"""A cluster of the last release is upgraded while a database runs."""
 
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.support.lab.cluster import LONG_HEARTBEAT, SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster import LONG_HEARTBEAT, SLOW_HEARTBEAT, Cluster, new_hosts
 from tests.support.lab.databases import create_postgres, load_postgres
+from tests.support.lab.installations import upgrade
 from tests.support.lab.volumes import containers_of, node_of, power_on, replacing_task, volumes, wait_for_explanation
-from tests.support.servers.versions import RELEASE_0_2, unpack
+from tests.support.servers.versions import unpack_last_release
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
@@ -16,12 +17,10 @@ pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 
 @pytest.fixture
 def released(tmp_path: Path) -> Iterator[Cluster]:
-    source = unpack(RELEASE_0_2, tmp_path)
+    source = unpack_last_release(tmp_path)
     with new_hosts(managers=1, workers=2) as cluster:
         load_postgres(cluster)
-        for host in cluster.hosts:
-            cluster.start_daemon_from(source, host.name)
-        cluster.form(*LONG_HEARTBEAT)
+        cluster.form_from(source, *LONG_HEARTBEAT, "--volume-placement", "prefer")
         yield cluster
 
 
@@ -31,7 +30,7 @@ def set_aside(cluster: Cluster, name: str) -> list[str]:
     return [copy["ID"] for copy in copies if (copy["Hostname"], copy["Kind"]) == (name, "set-aside")]
 
 
-def test_updated_cluster_adopts_the_volume_and_still_fails_over_with_a_warning(released: Cluster) -> None:
+def test_upgraded_cluster_keeps_the_volume_and_still_fails_over_with_a_warning(released: Cluster) -> None:
     cluster = released
     database = create_postgres(cluster, "db", 5432, "data", "--constraint", "node.role==worker")
     home = node_of(cluster, "db")
@@ -39,12 +38,10 @@ def test_updated_cluster_adopts_the_volume_and_still_fails_over_with_a_warning(r
     before = containers_of(cluster, "db")
 
     with database.writing() as writer:
-        for host in cluster.hosts:
-            cluster.stop_daemon(host.name)
-            cluster.start_daemons(host.name)
-            cluster.wait_ready(len(cluster.hosts))
+        for name in ("m1", "w1", "w2"):
+            upgrade(cluster, name)
             writer.check()
-        volume = wait_for("the volume is adopted", ignoring_errors(lambda: volumes(cluster).get("data")))
+        volume = volumes(cluster)["data"]
         assert (volume["Hostname"], volume["Placement"], volume["Services"]) == (home, "prefer", ["db"])
         wait_for("its size is known", lambda: volumes(cluster)["data"]["Size"])
         assert containers_of(cluster, "db") == before

@@ -9,15 +9,9 @@ from collections.abc import AsyncGenerator, Callable, Collection, Iterable
 from dataclasses import dataclass, field
 
 from core.model import ContainerStatus, LogLine, LogOptions, NodeDescription, Platform, Resources, Task
-from worker.executor import Observed  # daemons of version 0.3.0 load this module too, and define it elsewhere
+from core.model.logs import LogBlock
+from worker.executor import Observed
 from worker.task_errors import ExitError, TaskError, TemporaryError, UnhealthyError
-
-try:
-    from core.model.logs import LogBlock
-
-    as_batch = LogBlock.of
-except ImportError:  # up to version 0.6.0, whose daemons also run with this executor
-    as_batch = list
 
 
 @dataclass(frozen=True, slots=True)
@@ -207,7 +201,7 @@ class FakeController:
             return
         lines = [line for line in container.lines if (options.stderr if line.stderr else options.stdout)]
         lines = lines[max(0, len(lines) - options.tail) if options.tail >= 0 else 0 :]
-        yield as_batch([line for line in lines if line.timestamp >= options.since])
+        yield LogBlock.of([line for line in lines if line.timestamp >= options.since])
         if options.follow:
             await asyncio.shield(container.ended)
 

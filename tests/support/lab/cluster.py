@@ -79,6 +79,8 @@ SILENCE = 10.0
 class Cluster:
     def __init__(self, lab: Lab) -> None:
         self.lab = lab
+        self._sources: dict[str, Path] = {}
+        """The folder with the code of each daemon that runs another version, by its host."""
 
     def host(self, name: str) -> Host:
         return self.lab.host(name)
@@ -97,13 +99,15 @@ class Cluster:
 
         Commands that only call the daemon run in this process, because a new process would take much longer.
         """
-        if arguments[0] in _CALLS and current_thread() is main_thread():
+        source = self._sources.get(name)  # this version's command would refuse that daemon
+        if source is None and arguments[0] in _CALLS and current_thread() is main_thread():
             socket = self.host(name).path(DEFAULT_SOCKET)
             result = pyswarm(shlex.join(("--host", f"unix://{socket}", *arguments)), (input or b"").decode())
             if check and result.exit:
                 raise LabError(f"{name}: pyswarm {shlex.join(arguments)} failed ({result.exit}): {result.stderr}")
             return result.stdout + result.stderr
-        done = self.host(name).run("pyswarm", *arguments, check=check, input=input, timeout=120)
+        program = ("pyswarm",) if source is None else ("env", f"PYTHONPATH={source}", "pyswarm")
+        done = self.host(name).run(*program, *arguments, check=check, input=input, timeout=120)
         return (done.stdout + done.stderr).decode()
 
     def dev(self, *arguments: str) -> None:
@@ -153,7 +157,11 @@ class Cluster:
             wait_for(f"the daemon of {name} answers", self.api(name).is_up)
 
     def start_daemon_from(self, source: Path, name: str) -> None:
-        """Start the host's daemon with the code in the folder `source`, and wait until it answers."""
+        """Start the host's daemon with the code in the folder `source`, and wait until it answers.
+
+        Until `stop_daemon`, the method `pyswarm` runs this host's commands with that code too.
+        """
+        self._sources[name] = source
         start = f"from pyswarm.daemon.launch import detached; detached({DEFAULT_SOCKET!r})"
         self.host(name).run("env", f"PYTHONPATH={source}", sys.executable, "-P", "-c", start)
         wait_for(f"the daemon of {name} answers", self.api(name).is_up)
@@ -163,21 +171,15 @@ class Cluster:
         names = [host.name for host in hosts or self.hosts]
         self.start_daemons(*names)
         self.pyswarm("m1", "init", "--advertise-addr", self._advertised("m1"), *_DEFAULT_FLAGS, *settings)
-        self._join_others(names)
-
-    def form_from(self, source: Path, *settings: str, hosts: Sequence[Host] = ()) -> None:
-        """Like `form`, but the daemons and the command `init` have the code in the folder `source`."""
-        names = [host.name for host in hosts or self.hosts]
-        for name in names:
-            self.start_daemon_from(source, name)
-        init = ("init", "--advertise-addr", self._advertised("m1"), *_DEFAULT_FLAGS, *settings)
-        self.host("m1").run("env", f"PYTHONPATH={source}", "pyswarm", *init, timeout=120)
-        self._join_others(names)
-
-    def _join_others(self, names: Sequence[str]) -> None:
         for name in names[1:]:
             self.join(name, "manager" if name.startswith("m") else "worker")
         self.wait_ready(len(names))
+
+    def form_from(self, source: Path, *settings: str, hosts: Sequence[Host] = ()) -> None:
+        """Like `form`, but the daemons have the code in the folder `source`."""
+        for host in hosts or self.hosts:
+            self.start_daemon_from(source, host.name)
+        self.form(*settings, hosts=hosts)
 
     def nodes(self, manager: str = "m1") -> dict[str, Any]:
         return {node["Description"]["Hostname"]: node for node in self.api(manager).get("/nodes")}
@@ -273,6 +275,7 @@ class Cluster:
         raise AssertionError(f"no daemon runs on {name}")
 
     def stop_daemon(self, name: str, number: signal.Signals = signal.SIGTERM) -> None:
+        self._sources.pop(name, None)
         os.kill(self.daemon(name), number)
         wait_for(
             f"the daemon on {name} has ended",

@@ -1,6 +1,6 @@
 """`engineless_daemon.py HOSTNAME ARGUMENTS...` runs `pyswarm ARGUMENTS...` with simulated containers.
 
-No ports are published. PYTHONPATH selects the version of pyswarm, so this file may import only what all versions have.
+No ports are published. PYTHONPATH may select the last release, so this file may import only what that has too.
 """
 
 import sys
@@ -8,17 +8,11 @@ from functools import cached_property
 from types import MappingProxyType
 from typing import Any
 
-from core.model import IngressAck
+from core.model import IngressAck, NetworkAck
+from ingress.kernel.ports import KernelPorts
 from pyswarm.cli.main import main
-
-try:
-    from pyswarm.daemon.node import member
-except ModuleNotFoundError:  # up to version 0.2.0
-    from pyswarm.node import member
-try:
-    from worker.executor.fake import FakeExecutor, Script  # up to version 0.2.0
-except ModuleNotFoundError:
-    from tests.support.fakes.fake_executor import FakeExecutor, Script
+from pyswarm.daemon.node import execution, member
+from tests.support.fakes.fake_executor import FakeExecutor, Script
 
 OVERLAY_HOST = "overlay"
 """A node of this name also accepts tasks with networks."""
@@ -35,12 +29,9 @@ class NoRelay:
 
     unserved: tuple[Any, ...] = ()
     dns = use_network = None
-    names = None  # `dns` up to version 0.2.0
 
     @cached_property
     def kernel(self) -> Any:
-        from ingress.kernel.ports import KernelPorts  # the first release has no such module, and does not call this
-
         return KernelPorts("")
 
     def __init__(self, *_: object, **__: object) -> None: ...
@@ -79,18 +70,13 @@ class SimulatedNetworks(NoNetworks):
     features = ("overlay",)
 
     async def apply(self, update: Any) -> Any:
-        from core.model import NetworkAck  # the first release has no networks
-
         return NetworkAck(update.version)
 
 
 if __name__ == "__main__":
     _, hostname, *sys.argv[1:] = sys.argv
     setattr(member, "RelayPorts", NoRelay)  # noqa: B010
-    if execution := sys.modules.get("pyswarm.daemon.node.execution"):
-        setattr(execution, "ContainerExecutor", lambda *_, **__: FakeExecutor(hostname, script=script_of))  # noqa: B010
-    else:  # an earlier version
-        setattr(member, "DockerExecutor", lambda *_, **__: FakeExecutor(hostname, script=script_of))  # noqa: B010
+    setattr(execution, "ContainerExecutor", lambda *_, **__: FakeExecutor(hostname, script=script_of))  # noqa: B010
     setattr(member, "open_networks", lambda *_, **__: NoNetworks())  # noqa: B010
     if hostname == OVERLAY_HOST:
         agent = member.Agent

@@ -1,7 +1,7 @@
 """`recorded_daemon.py HOSTNAME ARGUMENTS...` runs a daemon that makes or opens a recording.
 
-Like `engineless_daemon.py`, it simulates containers, and also networks and the engine's volumes. Its containers outlive it.
-It stores nothing about this machine, and contacts none of the addresses in the cluster's objects.
+It simulates containers, networks and the engine's volumes. Its containers outlive it. It stores nothing about this
+machine, and contacts none of the addresses in the cluster's objects.
 """
 
 import asyncio
@@ -74,6 +74,7 @@ def simulate(hostname: str, state: Path) -> None:
         (volumes, "LocalStorage", storage),
         (BulkPort, "connect", refuse_connection),
         (machine, "read_hardware", lambda: machine.Machine(f"machine-{hostname}", hostname, ())),
+        (daemon, "copy_late_modules", lambda: None),  # it takes longer than the rest of a test
         (daemon, "_run_gateway", wait_for_ever),  # its port may be in use
     )
     for owner, name, replacement in replacements:

@@ -152,12 +152,15 @@ def updates(manager: RecordedNode) -> None:
     """Give one service a completed update, and another one an update that a failure has paused."""
     create_service(manager, "halted", "nginx:1", {"RestartPolicy": _ONCE}, UpdateConfig=_QUICK | {"Monitor": 0})
     wait_for_task(manager, "halted", "running")
-    for name, new_image, state in (("web", "nginx:2", "completed"), ("halted", "does-not-start:1", "paused")):
-        path = f"/services/{name}"
-        template = manager.get(path)["Spec"]["TaskTemplate"]
-        template["ContainerSpec"]["Image"] = new_image
-        update(manager, path, TaskTemplate=template)
-        wait_for(f"{name} is {state}", lambda: manager.get(path).get("UpdateStatus", {}).get("State") == state)
+    _update_image(manager, "/services/web", "nginx:2", "completed")
+    _update_image(manager, "/services/halted", "does-not-start:1", "paused")
+
+
+def _update_image(manager: RecordedNode, service: str, new_image: str, state: str) -> None:
+    template = manager.get(service)["Spec"]["TaskTemplate"]
+    template["ContainerSpec"]["Image"] = new_image
+    update(manager, service, TaskTemplate=template)
+    wait_for(f"the update is {state}", lambda: manager.get(service).get("UpdateStatus", {}).get("State") == state)
 
 
 def versions_of_secrets_and_configs(manager: RecordedNode) -> None:

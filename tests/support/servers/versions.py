@@ -1,4 +1,4 @@
-"""Runs daemons of this version and of released versions in one cluster.
+"""Runs daemons of this version and of the last release.
 
 All daemons run on this machine, without a Docker Engine.
 """
@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from importlib.metadata import version
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 from core.errors import PyswarmError
 from pyswarm.client.connection import Client
@@ -21,48 +21,22 @@ from tests.support.ports import free_port
 from tests.support.waiting import wait_for
 
 PROJECT = Path(__file__).parents[3]
-RELEASED = PROJECT / "tests" / "released"
-"""The folder with an archive of each released version. Git is not used, because a clone may lack old commits."""
-_MISSING_CALLS = PROJECT / "tests/support/processes/missing_calls.py"
+_LAST_RELEASE = PROJECT / "tests/released/05bf913c5.tar.xz"
+"""The source of the last release. Git is not used, because a clone may lack old commits."""
 THIS_VERSION = version("pyswarm-orchestrator")
-
-
-class Release(NamedTuple):
-    commit: str
-    level: int
-    """The feature level (core.levels)."""
-
-    def __str__(self) -> str:
-        return self.commit
-
-
-RELEASE_0_1 = Release("68067bc", level=1)
-RELEASE_0_2 = Release("5f1944b3", level=4)
-RELEASE_0_3 = Release("b15461ad", level=5)
-RELEASE_0_4 = Release("bb6b8db8", level=6)
-RELEASE_0_5 = Release("6aeb67e4", level=7)
-RELEASE_0_6 = Release("31cddbc5", level=8)
-RELEASES = (RELEASE_0_1, RELEASE_0_2, RELEASE_0_3, RELEASE_0_4, RELEASE_0_5, RELEASE_0_6)
-
-
-def unpack(release: Release, folder: Path) -> Path:
-    """Unpack a released version, and return the folder to set as PYTHONPATH."""
-    with tarfile.open(RELEASED / f"{release.commit}.tar.xz") as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.2 of Debian 12 has no filters
-        archive.extractall(folder)
-    _write_metadata(folder)
-    if not hasattr(os, "memfd_create"):
-        (folder / "sitecustomize.py").write_text(f"import runpy\nrunpy.run_path({str(_MISSING_CALLS)!r})\n")
-    return folder
 
 
 def unpack_last_release(folder: Path) -> Path:
     """Unpack the source of the last release, and return the folder to set as PYTHONPATH."""
-    return unpack(Release("05bf913c5", level=9), folder)
+    with tarfile.open(_LAST_RELEASE) as archive:
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.2 of Debian 12 has no filters
+        archive.extractall(folder)
+    _write_metadata(folder)
+    return folder
 
 
 def version_in(source: Path) -> str:
-    """Return the version number that the code in the folder `source` reports, such as `0.3.0.dev0`."""
+    """Return the version number that the code in the folder `source` reports, such as `0.7.0`."""
     settings = tomllib.loads((source / "pyproject.toml").read_text())
     return settings["project"]["version"]
 

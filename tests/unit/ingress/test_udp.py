@@ -1,22 +1,18 @@
 """Published UDP ports: real relay processes on loopback addresses forward datagrams to tasks."""
 
 import asyncio
-import os
 import socket
-import sys
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import closing
-from pathlib import Path
 
 import pytest
 
 from core.model import Backend, IngressAck, IngressState, PortError, Protocol, PublishedPort
-from ingress.channel import Channel
 from ingress.client import RelayPorts
-from ingress.control import READY, Settings
+from ingress.control import Settings
 from ingress.io.capacity import Capacity
 from ingress.io.loop import Loop
-from ingress.plan import EMPTY, Local, difference, plan, to_json
+from ingress.plan import Local
 from ingress.relay import udp
 from ingress.relay.datagrams import Datagrams
 from ingress.relay.flow_control import Budget
@@ -26,7 +22,6 @@ from ingress.relay.service import Counters, Resources
 from ingress.relay.udp import UdpPort
 from tests.support.ports import free_port
 from tests.support.servers.relays import Peer, Relays, Server, ask, published, relays
-from tests.support.servers.versions import RELEASE_0_1, unpack
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.slow
@@ -291,41 +286,3 @@ def test_port_without_tasks_drops_datagrams(port: Port) -> None:
     port.client().send(b"x")
     port.turn_until(lambda: port.counters.dropped == 1)
     assert port.capacity.used == 0
-
-
-async def test_relay_of_the_first_release_serves_only_tcp(tmp_path: Path) -> None:
-    async with relays() as cluster:
-        await cluster.start(2)
-        credentials = cluster.issuer.credentials("node3")
-        port, tcp = free_port(), await Server("tcp", 3).start()
-        new, old = await Echo("new", 2).start(), await Echo("old", 3).start()
-        both = (*published(1, port, tcp).ports, *udp_state(1, port, new, old).ports)
-        state = IngressState(1, both, ("node2", "node3"))
-        command = [sys.executable, "-P", "-m", "ingress.relay", "--control", str(cluster.path(3))]
-        command += ["--address=127.0.0.3", "--relay-address=127.0.0.3", f"--relay-port={cluster.relay_port}"]
-        environment = os.environ | {"PYTHONPATH": str(unpack(RELEASE_0_1, tmp_path / "released"))}
-        relay = await asyncio.create_subprocess_exec(*command, env=environment, stdout=asyncio.subprocess.PIPE)
-        try:
-            assert relay.stdout is not None
-            assert await relay.stdout.readline() == READY.encode()
-            channel = await Channel.connect(cluster.path(3), lambda _: None)
-            assert (await channel.call("hello"))["version"] == 1
-            bundle = credentials.bundle
-            pem = {"key": bundle.key, "certificate": bundle.certificate, "root": bundle.root}
-            texts = {name: text.decode() for name, text in pem.items()}
-            await channel.call("tls", cluster_id=credentials.identity.cluster_id, **texts)
-            change = difference(EMPTY, plan(state, "node3"))
-            tcp_only = change._replace(listeners={}, exports={("tcp", tcp.port): "127.0.0.1"})
-            await channel.call("plan", base=None, change=to_json(tcp_only))
-            await cluster.apply(state)
-            reader, writer = await asyncio.open_connection("127.0.0.2", port)
-            assert await reader.readline() == b"tcp\n"
-            assert [await ask_once(2, port) for _ in range(4)] == ["new"] * 4
-            assert (await cluster.ports[2].stats())["retried"] > 0
-            writer.write(b"x")
-            assert await reader.readexactly(1) == b"x"
-            writer.close()
-            channel.close()
-        finally:
-            relay.kill()
-            await relay.wait()

@@ -136,10 +136,18 @@ def check_confidential_values(manager: RecordedNode, recording: Recording) -> No
         assert b"PRIVATE KEY" in store.get(Certificate, certificate["ID"]).key
 
 
-def check_rollback(manager: RecordedNode) -> None:
-    """Check that the stack's file needs no change, and that the stack returns to its first version."""
+def check_plan(manager: RecordedNode, recording: Recording) -> None:
+    """Check that the recorded stack's file needs no change."""
     flags = ("--resolve-image=never", "--compose-file=-")
-    assert "No changes." in manager.pyswarm("stack", "plan", *flags, STACK, stdin=scenario.stack_file(2), check=False)
+    plan = manager.pyswarm("stack", "plan", *flags, STACK, stdin=scenario.stack_file(2), check=False)
+    if recording.name == "0.4.0":  # its policy `safe` set fewer labels
+        assert [line for line in plan.splitlines() if "service" in line] == ["~ service shop_web: restarts no task"]
+    else:
+        assert "No changes." in plan
+
+
+def check_rollback(manager: RecordedNode) -> None:
+    """Check that the stack returns to its first version."""
 
     def variables() -> list[list[str]]:
         return [task["Spec"]["ContainerSpec"]["Env"] for task in running_tasks(manager, service_id)]
@@ -166,6 +174,7 @@ def test_nodes_open_their_files_and_keep_each_object(tmp_path: Path, recording: 
         check_images(shown)
         check_confidential_values(manager, recording)
         if can_roll_back(recording):
+            check_plan(manager, recording)
             check_rollback(manager)
 
 

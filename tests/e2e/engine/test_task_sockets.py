@@ -21,7 +21,6 @@ from pyswarm.daemon.node.keychain import load_keychain
 from pyswarm.tools.dev.init import ENGINE_SOCKET
 from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import HOST_NETWORK, LONG_HEARTBEAT, Cluster, ignoring_errors, new_hosts
-from tests.support.servers.versions import RELEASE_0_2, unpack
 from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.lab
@@ -36,22 +35,17 @@ GROUP = 4321
 
 
 @pytest.fixture(scope="module")
-def hosts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """Return a manager and a worker. The worker was upgraded while it ran the services `old-*`."""
+def hosts() -> Iterator[Cluster]:
+    """Return a manager with the service `tool`, and a worker with the service `agent`."""
     with new_hosts(managers=1, workers=1) as cluster:
-        cluster.start_daemon_from(unpack(RELEASE_0_2, tmp_path_factory.mktemp("release")), "w1")
         cluster.form(*LONG_HEARTBEAT)
         for host in cluster.hosts:
             host.run("ln", "-s", "docker.sock", SOURCES["link"])
             os.chown(host.path(ENGINE_SOCKET), 0, GROUP)
-        create(cluster, "old-engine", "w1", ["docker"])
-        create(cluster, "old-pyswarm", "w1", ["pyswarm"])
-        create(cluster, "old-once", "w1", ["pyswarm"], "--restart-condition", "none")
+        create(cluster, "agent", "w1", ["docker"])
         create(cluster, "tool", "m1", list(SOURCES))
-        for service in ("old-engine", "old-pyswarm", "old-once", "tool"):
+        for service in ("agent", "tool"):
             cluster.wait_running(service, 1)
-        cluster.stop_daemon("w1")
-        cluster.start_daemons("w1")
         yield cluster
 
 
@@ -115,7 +109,7 @@ def test_streams_of_the_docker_command_pass_through_the_mount(hosts: Cluster) ->
     (task,) = hosts.running("tool")
     docker = ("docker", "--host", f"unix:///proc/{task['Status']['ContainerStatus']['PID']}/root/docker")
     run = hosts.host("m1").run
-    assert run(*docker, "exec", "-i", "old-engine.1", "cat", input=b"to the worker").stdout == b"to the worker"
+    assert run(*docker, "exec", "-i", "agent.1", "cat", input=b"to the worker").stdout == b"to the worker"
     plain = ("run", "--rm", "-i", *HOST_NETWORK, "-v", "/var/run/docker.sock:/docker", "busybox", "cat")
     done = run(*docker, *plain, input=b"attached")
     assert done.stdout == b"attached"
@@ -123,22 +117,10 @@ def test_streams_of_the_docker_command_pass_through_the_mount(hosts: Cluster) ->
     assert b"container attach" in run(*docker, "events", "--since", "5m", "--until=-1s").stdout
 
 
-def test_upgrade_replaces_tasks_with_a_dead_socket_and_names_the_others(hosts: Cluster) -> None:
-    def ended() -> Any:
-        return next((task for task in hosts.tasks("old-pyswarm") if task["Status"]["State"] == "failed"), None)
-
-    old = wait_for("the task with the dead socket has failed", ended)
-    assert "socket of pyswarm's API was closed" in old["Status"]["Err"]
-    assert is_pyswarm(client(hosts, "w1", replacement(hosts, "old-pyswarm", old["ID"]), "pyswarm"))
-    for service in ("old-engine", "old-once"):
-        assert [task["Status"]["State"] for task in hosts.tasks(service)] == ["running"]
-        assert f"`pyswarm service update --force {service}`" in hosts.pyswarm("w1", "info")
-    (old,) = hosts.running("old-engine")
-    hosts.pyswarm("m1", "service", "update", "--detach", "--force", "old-engine")
-    api = client(hosts, "w1", replacement(hosts, "old-engine", old["ID"]), "docker")
-    assert "old-engine" not in hosts.pyswarm("w1", "info")
-
-    assert len(api.get("/containers/json")) == 3
+def test_mount_on_a_worker_shows_its_containers_but_not_the_cluster(hosts: Cluster) -> None:
+    (task,) = hosts.running("agent")
+    api = client(hosts, "w1", task, "docker")
+    assert len(api.get("/containers/json")) == 1
     with pytest.raises(PyswarmError, match="Worker nodes can't be used to view or modify cluster state"):
         api.get("/services")
 

@@ -67,7 +67,7 @@ MAY_DIFFER_AFTER_RESTORE = (
     "cluster.JoinTokens.*",
     "user.Tokens",
 )
-_RENEWED = ("Chain", "NotBefore", "NotAfter", "RenewAt", "State")
+_RENEWED = ("Chain", "Fingerprint", "NotBefore", "NotAfter", "RenewAt", "State")
 
 
 def has_passed(time: str) -> bool:

@@ -18,7 +18,7 @@ PyswarmError
 |   +-- NoQuorum
 |   +-- Untrusted        the server's certificate is not valid for this cluster
 |   +-- ShuttingDown
-|   +-- Upgrading        the leader runs another version
+|   +-- Upgrading        the managers run different versions
 +-- DeadlineExceeded
 +-- UnknownOutcome       the change may or may not have been made
 +-- Internal             a bug in pyswarm
@@ -175,13 +175,7 @@ class ShuttingDown(Unavailable):
 
 
 class Upgrading(Unavailable):
-    """The leader runs another version than this manager, and has changed nothing. `leader` is its host:port."""
-
-    def __init__(self, leader: str) -> None:
-        super().__init__(
-            f"the cluster is being upgraded: the leader, {leader}, runs another version of pyswarm and did not execute "
-            "this request. Try again in a moment, or finish the upgrade with `pyswarm node upgrade`"
-        )
+    """The request was not executed, because the managers run different versions."""
 
 
 class DeadlineExceeded(PyswarmError):

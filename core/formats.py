@@ -6,5 +6,3 @@ Raise it, once for each version, at the first change of what nodes store or send
 FORMAT = 10
 FIRST_FORMAT = 1
 """That of version 0.1.0, which neither stores nor states a number."""
-FORMAT_HEADER = "Pyswarm-Feature-Level"
-"""The header with the number in the daemon's response to a ping."""

@@ -13,6 +13,7 @@ from core.words import shortened
 
 LEADER_KEY = "pyswarm-leader"
 REMOVED_KEY = "pyswarm-removed"
+UPGRADING_KEY = "pyswarm-upgrading"
 ANSWER_KEY = "pyswarm-answer"
 _MAX_MESSAGE = 2000
 """The maximum length of an error's message in bytes. gRPC sends the message in at most 8 KiB of metadata, and encodes
@@ -45,6 +46,8 @@ async def abort(context: "grpc.aio.ServicerContext[object, object]", error: erro
         metadata = (*metadata, (LEADER_KEY, error.leader))
     elif isinstance(error, errors.Removed):
         metadata = (*metadata, (REMOVED_KEY, error.node_id))
+    elif isinstance(error, errors.Upgrading):
+        metadata = (*metadata, (UPGRADING_KEY, "1"))
     # gRPC keeps the error in a reference cycle. With its traceback, the call's objects would stay in memory too.
     error.__traceback__ = None
     await context.abort(grpc.StatusCode[error.code], shortened(error.message, _MAX_MESSAGE), trailing_metadata=metadata)
@@ -59,6 +62,8 @@ def error_of(failure: grpc.aio.AioRpcError) -> errors.PyswarmError:
     if metadata is not None and REMOVED_KEY in metadata:
         return errors.Removed(str(metadata[REMOVED_KEY]))
     message = failure.details() or failure.code().name
+    if metadata is not None and UPGRADING_KEY in metadata:
+        return errors.Upgrading(message)
     if failure.code() is grpc.StatusCode.UNAVAILABLE and (unverified := _UNVERIFIED.search(message)):
         return errors.Untrusted(unverified[1])
     kind = _BY_CODE.get(failure.code(), errors.Unavailable)

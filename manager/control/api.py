@@ -70,9 +70,7 @@ class LeaderApi(Protocol):
     if the object has changed since, the call raises OutOfSequence. A response contains every change that was
     acknowledged before the call.
 
-    `by` names the user who changes a service, for `Service.changed_by`. `with_stack` means that the caller changes
-    the whole stack and has called `check_stack_routes`. The present routes of the stack's other services then do not
-    count, so that routes can move between them.
+    `by` names the user who changes a service, for `Service.changed_by`.
     """
 
     @write
@@ -101,19 +99,15 @@ class LeaderApi(Protocol):
         ...
 
     @repeatable_write
-    async def create_service(
-        self, spec: ServiceSpec, request_id: bytes, by: str = "", with_stack: bool = False
-    ) -> Service:
+    async def create_service(self, spec: ServiceSpec, request_id: bytes, by: str = "") -> Service:
         """Create a service. Repeated calls with the same `request_id` create one service."""
         ...
 
     @write
-    async def update_service(
-        self, service_id: str, version: int, spec: ServiceSpec, by: str = "", with_stack: bool = False
-    ) -> Service: ...
+    async def update_service(self, service_id: str, version: int, spec: ServiceSpec, by: str = "") -> Service: ...
 
     @write
-    async def rollback_service(self, service_id: str, version: int, by: str = "", with_stack: bool = False) -> Service:
+    async def rollback_service(self, service_id: str, version: int, by: str = "") -> Service:
         """Swap the service's spec with its previous spec. Raises FailedPrecondition if there is no previous spec."""
         ...
 

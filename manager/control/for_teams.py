@@ -245,26 +245,22 @@ class TeamControl(AdminCalls):
             async for batch in batches:
                 yield batch
 
-    async def create_service(
-        self, spec: ServiceSpec, request_id: bytes, by: str = "", with_stack: bool = False
-    ) -> Service:
+    async def create_service(self, spec: ServiceSpec, request_id: bytes, by: str = "") -> Service:
         self.require(spec.name)
-        return await self._control.create_service(spec, request_id, by, with_stack)
+        return await self._control.create_service(spec, request_id, by)
 
     async def dry_run_service(self, spec: ServiceSpec) -> Explanation:
         self.require(spec.name)
         return await self._control.dry_run_service(spec)
 
-    async def update_service(
-        self, service_id: str, version: int, spec: ServiceSpec, by: str = "", with_stack: bool = False
-    ) -> Service:
+    async def update_service(self, service_id: str, version: int, spec: ServiceSpec, by: str = "") -> Service:
         own_id = await self._changed_id(Service, service_id)
         self.require(spec.name)
-        return await self._control.update_service(own_id, version, spec, by, with_stack)
+        return await self._control.update_service(own_id, version, spec, by)
 
-    async def rollback_service(self, service_id: str, version: int, by: str = "", with_stack: bool = False) -> Service:
+    async def rollback_service(self, service_id: str, version: int, by: str = "") -> Service:
         own_id = await self._changed_id(Service, service_id)
-        return await self._control.rollback_service(own_id, version, by, with_stack)
+        return await self._control.rollback_service(own_id, version, by)
 
     async def promote_service(self, ref: str, by: str = "") -> Service:
         own_id = await self._changed_id(Service, ref)

@@ -111,7 +111,10 @@ class RemoteControl:
         if isinstance(failure, _ChannelClosed):
             return lost
         if failure.code() is grpc.StatusCode.UNIMPLEMENTED:
-            return Upgrading(self._manager)
+            return Upgrading(
+                f"the cluster is being upgraded: the leader, {self._manager}, runs another version of pyswarm and did "
+                "not execute this request. Try again in a moment, or finish the upgrade with `pyswarm node upgrade`"
+            )
         error = error_of(failure)
         if was_answered(failure) or failure.code() not in _INTERRUPTED:
             return error

@@ -15,7 +15,7 @@ from core.ids import new_id
 from core.logs import logger
 from core.model import Cluster
 from core.model.certificates import ACME, INTERNAL
-from core.model.traffic import RoutingStatus
+from core.model.traffic import NO_REPORTS, RoutingStatus
 from core.ports import JOINING_OFFSET
 from core.progress import describe_log
 from identity.access import AccessInterceptor
@@ -170,6 +170,8 @@ class Manager:
         return self._dispatcher.feeds().router.pending()
 
     def _routing_status(self, service_ids: Sequence[str]) -> RoutingStatus:
+        if needs_migration(self.store):  # no router has a session
+            return NO_REPORTS
         return self.traffic.status(service_ids, self._pending_routes(), self.clock.now())
 
     @property

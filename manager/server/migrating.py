@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 
 from core.clock import Clock
-from core.errors import NotLeader, Unavailable
+from core.errors import NotLeader, Upgrading
 from core.logs import logger
 from manager.rules.nodes import name_of_node
 from manager.state.replicator import Propose
@@ -28,7 +28,7 @@ class Migrator:
     async def migrate(self, propose: Propose) -> None:
         """Run the missing migrations, if there are any. Nothing else may write meanwhile.
 
-        Raises Unavailable while too few managers have this version, and the errors of `propose`.
+        Raises Upgrading while too few managers have this version, and the errors of `propose`.
         """
         if not needs_migration(self._store):
             return
@@ -44,12 +44,12 @@ class Migrator:
         log.info("the cluster's state is migrated")
 
     def _check_majority(self) -> None:
-        """Raise Unavailable unless the managers of this version have a quorum. The others stop at the migration."""
+        """Raise Upgrading unless the managers of this version have a quorum. The others stop at the migration."""
         voters = [member for member in self._consensus.members() if not member.learner]
         others = [member for member in voters if not (member.has_same_version and member.reachable)]
         if 2 * len(others) >= len(voters):
             names = ", ".join(sorted(name_of_node(self._store, member.node_id) for member in others))
-            raise Unavailable(
+            raise Upgrading(
                 "the cluster is being upgraded, and changes wait until most managers run the new version: run "
                 f"`pyswarm node upgrade`, or upgrade {names} by hand"
             )

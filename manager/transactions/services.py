@@ -53,9 +53,7 @@ from manager.workloads.quorum_checks import check_quorum
 from manager.workloads.sidecar_checks import check_group, check_sidecar
 
 
-def create_service(
-    tx: Transaction, service_id: str, spec: ServiceSpec, now: int, by: str = "", with_stack: bool = False
-) -> None:
+def create_service(tx: Transaction, service_id: str, spec: ServiceSpec, now: int, by: str = "") -> None:
     """Create a service.
 
     `service_id` is derived from the request's id. If the service exists, the request was repeated, and nothing changes.
@@ -70,7 +68,7 @@ def create_service(
             )
         return
     with within_quota(tx, spec.name):
-        add_service(tx, service_id, spec, now, by, with_stack)
+        add_service(tx, service_id, spec, now, by, with_stack=False)
         note_change(tx, None, tx.service(service_id), by)
 
 
@@ -90,9 +88,7 @@ def add_service(tx: Transaction, service_id: str, spec: ServiceSpec, now: int, b
     check_routes(tx, [SpecChange(spec)], now, with_stack)
 
 
-def update_service(
-    tx: Transaction, service_id: str, version: int, spec: ServiceSpec, now: int, by: str = "", with_stack: bool = False
-) -> None:
+def update_service(tx: Transaction, service_id: str, version: int, spec: ServiceSpec, now: int, by: str = "") -> None:
     """Replace the service's spec. The service's `meta.version` increases even if the spec is the same.
 
     For jobs, see `updated_job`. For other services, an update with the same spec resumes a paused update.
@@ -106,7 +102,7 @@ def update_service(
         store_login(tx, service, login_of(spec), by)
         return
     with within_quota(tx, service.spec.name):
-        store_spec(tx, service, spec, now, by, with_stack)
+        store_spec(tx, service, spec, now, by, with_stack=False)
         note_change(tx, service, tx.service(service_id), by)
 
 
@@ -133,9 +129,7 @@ def store_spec(tx: Transaction, service: Service, spec: ServiceSpec, now: int, b
     check_routes(tx, [SpecChange(spec, service.spec)], now, with_stack)
 
 
-def rollback_service(
-    tx: Transaction, service_id: str, version: int, now: int, by: str = "", with_stack: bool = False
-) -> None:
+def rollback_service(tx: Transaction, service_id: str, version: int, now: int, by: str = "") -> None:
     """Restore the service's previous spec.
 
     Raise NotFound for an unknown service or network, and OutOfSequence for an outdated `version`. Raise
@@ -146,7 +140,7 @@ def rollback_service(
     if service.previous_spec is None:
         raise FailedPrecondition(f"service {service_id} does not have a previous spec")
     with within_quota(tx, service.spec.name):
-        restore_spec(tx, service, service.previous_spec, now, by, with_stack)
+        restore_spec(tx, service, service.previous_spec, now, by, with_stack=False)
         note_change(tx, service, tx.service(service_id), by)
 
 

@@ -23,9 +23,10 @@ from pyswarm.client.socket_advice import how_to_join_group, how_to_start
 from pyswarm.client.ssh.address import SCHEME, SshAddress, parse_address
 from pyswarm.client.time_limit import SILENCE, TimeLimit
 from pyswarm.client.two_way import Duplex, RawStream
-from pyswarm.client.unix_http import Greeting, ResponseCut, UnixConnection, greeting_in, responds
+from pyswarm.client.unix_http import ResponseCut, UnixConnection, responds
 from pyswarm.common import api
 from pyswarm.common.batch import BATCH_PATH, DEFLATE, MOST_READS, REGISTRY_AUTH
+from pyswarm.common.greeting import Greeting, greeting_in
 from pyswarm.common.socket_path import DEFAULT_SOCKET, HOST_VARIABLE, TOKEN_VARIABLE
 
 if TYPE_CHECKING:

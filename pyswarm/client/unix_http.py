@@ -4,12 +4,12 @@ import http.client
 import io
 import select
 import socket
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from contextlib import closing, suppress
 from time import monotonic
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
-from core.formats import FORMAT, FORMAT_HEADER
+from pyswarm.common.greeting import Greeting, greeting_in
 
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer, WriteableBuffer
@@ -18,24 +18,6 @@ SilenceCheck = Callable[[float], bool]
 """Gets the `monotonic` time since which a socket waits. Raises an error to end the wait, or returns whether the
 server has shown that it is alive."""
 _CHECK_INTERVAL = 1.0
-
-
-class Greeting(NamedTuple):
-    """What a server says about itself."""
-
-    server: str
-    """The program's name, without its version."""
-    version: str
-    """Empty if it is unknown."""
-    is_older: bool
-    """Whether it lacks the format of this command's version."""
-
-
-def greeting_in(headers: "Mapping[str, str] | http.client.HTTPMessage") -> Greeting:
-    """Return the greeting in the headers of a ping's response."""
-    product = headers.get("Server", "").partition(" ")[0]
-    server, _, version = product.partition("/")
-    return Greeting(server, version, is_older=int(headers.get(FORMAT_HEADER, 0)) < FORMAT)
 
 
 class ResponseCut(ConnectionError):

@@ -3,13 +3,12 @@
 import re
 from importlib.metadata import version as _installed
 
-from core.formats import FORMAT, FORMAT_HEADER
+from pyswarm.common.greeting import greeting_headers
 from pyswarm.daemon.http.errors import ApiError
 from worker.engine_calls.compatibility import API_VERSION, number
 
 PYSWARM_VERSION = _installed("pyswarm-orchestrator")
-GREETING = {"Server": f"pyswarm/{PYSWARM_VERSION} (linux)", FORMAT_HEADER: str(FORMAT)}
-"""The headers by which a command recognizes the daemon and its version."""
+GREETING = greeting_headers(PYSWARM_VERSION)
 
 MIN_API_VERSION = "1.24"
 MAX_API_VERSION = "1.50"

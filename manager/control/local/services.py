@@ -33,16 +33,12 @@ _SERVICES_PER_STEP = 100
 
 
 class ServiceCalls(ObjectCalls, RoutingCalls):
-    async def create_service(
-        self, spec: ServiceSpec, request_id: bytes, by: str = "", with_stack: bool = False
-    ) -> Service:
+    async def create_service(self, spec: ServiceSpec, request_id: bytes, by: str = "") -> Service:
         service_id = id_for(request_id)
         spec = _with_name(spec, service_id)
         await self._check_first_route(spec)
         now = self._clock.now()
-        await self._replicator.update(
-            lambda tx: services.create_service(tx, service_id, _pinned(tx, spec), now, by, with_stack)
-        )
+        await self._replicator.update(lambda tx: services.create_service(tx, service_id, _pinned(tx, spec), now, by))
         return self._written(Service, service_id)
 
     async def dry_run_service(self, spec: ServiceSpec) -> Explanation:
@@ -61,26 +57,22 @@ class ServiceCalls(ObjectCalls, RoutingCalls):
         await self._read_barrier()
         return self._port_errors.add_to(find_service(self._store, ref))
 
-    async def update_service(
-        self, service_id: str, version: int, spec: ServiceSpec, by: str = "", with_stack: bool = False
-    ) -> Service:
+    async def update_service(self, service_id: str, version: int, spec: ServiceSpec, by: str = "") -> Service:
         current = self._store.service(service_id)
         router_commands.refuse_router(current)
         validate_service_spec(spec)
         await self._check_first_route(spec, current)
         now = self._clock.now()
         await self._replicator.update(
-            lambda tx: services.update_service(tx, service_id, version, _pinned(tx, spec), now, by, with_stack)
+            lambda tx: services.update_service(tx, service_id, version, _pinned(tx, spec), now, by)
         )
         return self._written(Service, service_id)
 
-    async def rollback_service(self, service_id: str, version: int, by: str = "", with_stack: bool = False) -> Service:
+    async def rollback_service(self, service_id: str, version: int, by: str = "") -> Service:
         if (current := self._store.service(service_id)) is not None and current.previous_spec is not None:
             await self._check_first_route(current.previous_spec, current)
         now = self._clock.now()
-        await self._replicator.update(
-            lambda tx: services.rollback_service(tx, service_id, version, now, by, with_stack)
-        )
+        await self._replicator.update(lambda tx: services.rollback_service(tx, service_id, version, now, by))
         return self._written(Service, service_id)
 
     async def promote_service(self, ref: str, by: str = "") -> Service:

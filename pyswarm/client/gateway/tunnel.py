@@ -14,9 +14,10 @@ from pyswarm.client.gateway.dialer import Dialer, LoggedIn
 from pyswarm.client.ssh.address import SshAddress
 from pyswarm.client.ssh.session import private_folder
 from pyswarm.client.time_limit import PROBE_INTERVAL, SILENCE, TimeLimit
-from pyswarm.client.unix_http import Greeting, UnixConnection, greeting_in, take_reusable
+from pyswarm.client.unix_http import UnixConnection, take_reusable
 from pyswarm.common import api
 from pyswarm.common.gateway import join, refuse
+from pyswarm.common.greeting import Greeting, greeting_in
 
 T = TypeVar("T")
 

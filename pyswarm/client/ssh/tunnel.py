@@ -27,7 +27,8 @@ from pyswarm.client.ssh.session import (
 )
 from pyswarm.client.ssh.watchdog import Watchdog
 from pyswarm.client.time_limit import TimeLimit
-from pyswarm.client.unix_http import Greeting, UnixConnection, take_reusable
+from pyswarm.client.unix_http import UnixConnection, take_reusable
+from pyswarm.common.greeting import Greeting
 
 FAILOVER_TIMEOUT = 5
 """Seconds that a host may take for each step of a connection, if there are other hosts to try."""

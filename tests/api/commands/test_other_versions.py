@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from core.formats import FORMAT, FORMAT_HEADER
+from core.formats import FORMAT
+from pyswarm.common.greeting import FORMAT_HEADER
 from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.servers.versions import PROJECT, Daemon, daemons, unpack_last_release, version_in
 from tests.support.waiting import wait_for

@@ -14,7 +14,8 @@ from socketserver import ThreadingMixIn, UnixStreamServer
 from typing import Any
 from urllib.parse import parse_qsl, urlsplit
 
-from core.formats import FORMAT, FORMAT_HEADER
+from core.formats import FORMAT
+from pyswarm.common.greeting import FORMAT_HEADER
 
 API_VERSION = "1.46"
 

@@ -6,10 +6,11 @@ import pytest
 
 from core.formats import FORMAT
 from core.model import Availability, NodeState, Placement, TaskState
-from core.settings.releases import ACTIVE, State
+from core.settings.releases import State
 from manager.diagnosis import Code, of_service
 from manager.diagnosis.nodes import of_nodes
 from manager.dispatcher.nodes import Machine, as_upgraded, register
+from manager.rules.releases import active_release
 from tests.support.memory.site import Site, app
 from tests.support.memory.small_cluster import SmallCluster, spec
 
@@ -52,7 +53,7 @@ def test_release_pauses_at_any_point_and_succeeds_after_the_upgrade(seconds: int
 
     site.run(700)
     assert (task_ids(site, "web"), site.of_route(), site.of_port()) == (tasks, route, port)
-    assert site.release(2).state in ACTIVE
+    assert active_release(site.store, "shop").number == 2
     assert waits_of(site, "web") == [
         f"the release waits, because {site.node(node_id).description.hostname} must be upgraded first: "
         "pyswarm node upgrade"

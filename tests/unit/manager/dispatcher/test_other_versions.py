@@ -6,7 +6,7 @@ import pytest
 
 from core.errors import FailedPrecondition
 from core.formats import FORMAT
-from core.model import NodeDescription, NodeState, TaskState
+from core.model import NodeDescription, NodeState, NodeStatus, TaskState
 from manager.dispatcher import leader_term
 from proto.streams_pb2 import StreamInvitation
 from tests.support.memory.leading import WEB, Leader, leading, make_service, make_task
@@ -14,7 +14,8 @@ from tests.support.waiting import eventually
 
 
 async def with_known_node(leader: Leader) -> None:
-    await leader.change(lambda tx: tx.change(leader.node("n1"), description=NodeDescription("w1")))
+    status = NodeStatus(NodeState.READY, addr="127.0.0.1")
+    await leader.change(lambda tx: tx.change(leader.node("n1"), description=NodeDescription("w1"), status=status))
     await leader.put(make_service(ports=WEB), make_task("a", "n1", ports=WEB))
 
 

@@ -45,7 +45,6 @@ from core.model.autoscale import AutoscaleStatus
 from core.model.secrets_and_configs import kind_of
 from core.model.traffic import NO_REPORTS, RoutingStatus
 from core.settings.label_families import quoted
-from core.settings.labels import STACK_RECORD
 from core.settings.teams import Access, owns, stack_of
 from manager.control.admin_calls import AdminCalls, AdminsOnly
 from manager.control.api import ControlApi, Filters, K, State
@@ -295,8 +294,6 @@ class TeamControl(AdminCalls):
             self.require(secret.name)
         for config in request.configs:
             self.require(config.name)
-        for config in request.configs:
-            _refuse_record(config.name)
         own_id = hashlib.sha256(self._user_id.encode() + request_id).digest()  # a client chooses `request_id`
         return await self._control.submit_release(request, own_id, dry_run)
 
@@ -322,8 +319,6 @@ class TeamControl(AdminCalls):
         if not isinstance(item, _CREATED_BY_TEAMS):
             raise AdminsOnly
         self.require(item.spec.name)
-        if not isinstance(item, Network):
-            _refuse_record(item.spec.name)
         return await self._control.create_object(item, request_id)
 
     async def remove_object(self, kind: Kind, ref: str) -> None:
@@ -349,8 +344,6 @@ class TeamControl(AdminCalls):
         keep_services: bool = False,
         by: str = "",
     ) -> str:
-        item = await self.get_object(kind, ref)
-        _refuse_record(item.spec.name)
         own_id = await self._changed_id(kind, ref)
         return await self._control.add_secret_or_config_version(kind, own_id, data, request_id, keep_services, by)
 
@@ -446,14 +439,6 @@ def own_findings(rights: Rights, findings: Iterable[Finding]) -> list[Finding]:
         for finding in findings
         if finding.code not in OF_HOSTS
     ]
-
-
-def _refuse_record(name: str) -> None:
-    """Refuse the config whose specs an admin's `stack rollback` would deploy, even after the team was removed."""
-    if name.lower().endswith(STACK_RECORD):
-        raise AdminsOnly(
-            "deploy or roll back a stack without a release: deploy it anew, and split it if it is too large"
-        )
 
 
 def _public(item: T) -> T:

@@ -1,7 +1,5 @@
 """Finds what uses the cluster's images, and which images the clean-up deletes."""
 
-import re
-import zlib
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from enum import IntEnum
@@ -10,7 +8,6 @@ from typing import NamedTuple
 from core.docker.image_cache import ORIGIN
 from core.docker.images import (
     BUILD_INPUTS,
-    CLUSTER_REGISTRY,
     DEFAULT_TAG,
     KEPT_BUILDS,
     MIN_AGE,
@@ -23,7 +20,6 @@ from core.docker.images import (
     without_tag,
 )
 from core.model import Image, Release, Router, Service, TaskSpec
-from core.settings.labels import STACK, STACK_RECORD
 from core.settings.releases import ACTIVE, Action, State
 from manager.images.cache import cached_for
 from manager.images.holders import has_last_copy, held_since
@@ -32,10 +28,6 @@ from manager.rules.cluster_time import deletion_time
 from manager.rules.releases import kept_specs, last_change, pins, releases_of, unpacked
 from manager.rules.tasks import is_dead
 from manager.state.store import View
-
-_REFERENCE = re.compile(re.escape(CLUSTER_REGISTRY).encode() + rb"/[\w./:-]{1,1024}@sha256:[0-9a-f]{64}", re.IGNORECASE)
-_MAX_RECORD = 64 << 20
-"""The number of bytes that are read from a stack's record after decompression."""
 
 Users = Mapping[str, Sequence[str]]
 """Maps references of images to descriptions of their users, such as `service web`."""
@@ -172,10 +164,6 @@ def _uses(view: View) -> Iterator[_Use]:
     needs = {release.id: _need_of_release(view, release) for release in view.all(Release)}
     for pin, release in pins(view):
         yield _Use(pin, f"release {release.number} of stack {release.stack}", needs[release.id])
-    for config in view.configs():
-        if config.spec.name.endswith(STACK_RECORD) and STACK in config.spec.labels:
-            user = f"the rollback of stack {config.spec.labels[STACK]}"
-            yield from (_Use(reference, user) for reference in _in_record(config.spec.data))
 
 
 def _need_of_previous(service: Service) -> Need:
@@ -202,12 +190,3 @@ def _named(view: View, image: str) -> list[str]:
     if digest:
         return [without_tag(image)]
     return [reference_of(build.spec) for build in view.find(Image, "name", name) if (tag or DEFAULT_TAG) in build.tags]
-
-
-def _in_record(data: bytes) -> list[str]:
-    """Return the references in a stack's record of earlier specs, which is compressed JSON."""
-    try:
-        text = zlib.decompressobj().decompress(data, _MAX_RECORD)
-    except zlib.error:
-        return []
-    return [without_tag(found.decode()) for found in _REFERENCE.findall(text)]

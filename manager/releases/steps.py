@@ -80,6 +80,8 @@ def advance(tx: Transaction, stack: str, leader: Leader, now: int, may_expire: b
         return release is not None and _advance(tx, release, leader, None, now, may_expire)
     rounds = leader.rounds.setdefault(stack, Rounds())
     rounds.begin_turn(release)
+    if rounds.decode_some():
+        return True
     may_go_on = _advance(tx, release, leader, rounds, now, may_expire)
     if active_release(tx, stack) is None:
         del leader.rounds[stack]

@@ -21,6 +21,7 @@ from manager.state.store import Transaction, View
 from manager.state_migrations.codes import add_codes
 from manager.state_migrations.networks import add_ingress_network
 from manager.state_migrations.nodes import add_down_times
+from manager.state_migrations.stack_records import convert_stack_records
 from manager.state_migrations.targets import add_failed_repositories
 from manager.state_migrations.updates import add_update_details
 
@@ -41,6 +42,7 @@ MIGRATIONS = (
     Migration(10, add_codes),
     Migration(10, add_update_details),
     Migration(10, add_failed_repositories),
+    Migration(10, convert_stack_records),
 )
 
 

@@ -63,7 +63,7 @@ PURE_MODULES = {
     "pyswarm/client/compose": "builds document dotenv families fixed_addresses interpolation merge mounts names"
     " networks normal output readings section services shell_words start_order templates"
     " unsupported yaml_events",
-    "pyswarm/client/deployment": "existing_networks older_managers options outages port_order reporter",
+    "pyswarm/client/deployment": "existing_networks options outages port_order prerequisites reporter",
     "pyswarm/client/hosts": "facts",
     "pyswarm/client/images": "dockerfile dockerignore",
     "pyswarm/client/migration": "copies handover leftovers mounts nodes notes pins places remnants specs startup"

@@ -78,8 +78,8 @@ def plan_release(view: View, request: ReleaseRequest, memory: MemoryUse) -> Rele
         services=(*in_order(view, changed, plan.wanted, request.options.is_safe), *plan.kept),
         specs=packed(Specs(plan.wanted, plan.earlier)),
         has_specs=True,
-        pins=_pins(plan.wanted.values()),
-        earlier_pins=_pins(plan.earlier.values()),
+        pins=pins_of(plan.wanted.values()),
+        earlier_pins=pins_of(plan.earlier.values()),
         is_rollback=request.is_rollback,
         rollback_to=goal.rollback_to,
         undoes=goal.undoes,
@@ -341,6 +341,7 @@ def _goal_before_last_change(view: View, stack: str, services: Mapping[str, Serv
     return _Goal(specs, removed, undoes=last.number)
 
 
-def _pins(specs: Collection[ServiceSpec]) -> tuple[str, ...]:
+def pins_of(specs: Collection[ServiceSpec]) -> tuple[str, ...]:
+    """Return the images, and the ids of the secrets and configs, that the specs need."""
     files = (key_of(item)[1] for spec in specs for item in references_of(spec.task.container))
     return tuple(sorted({*files, *(image for spec in specs for image in images_of(spec.task))}))

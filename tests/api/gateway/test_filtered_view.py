@@ -154,13 +154,6 @@ async def test_parallel_uploads_share_the_limit(gateway: RunningGateway) -> None
     assert sorted(await asyncio.gather(*(upload(bytes([n]) * 900) for n in range(3)))) == [201, 413, 413]
 
 
-async def test_deployer_cannot_write_the_record_of_a_rollback(ana) -> None:
-    record = {"Name": "shop.before-last-change", "Data": "eA=="}
-    assert (await call(ana, "POST", "/configs/create", record))[0] == 403
-    body = {"Services": [{"Spec": service("shop_web")}], "Configs": [record]}
-    assert (await call(ana, "POST", "/pyswarm/stacks/shop/releases", body))[0] == 403
-
-
 @pytest.mark.parametrize(
     ("image", "is_kept"), [("reg.test:5000/shop/web:2", True), ("reg.test:5000/blog/web:1", False)]
 )

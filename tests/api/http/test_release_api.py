@@ -2,7 +2,6 @@
 
 import base64
 import json
-from dataclasses import replace
 from typing import Any
 
 import aiohttp
@@ -190,7 +189,7 @@ async def test_releases_have_events_and_are_in_snapshots(api: Api, session: Any,
     assert restored.all(Release)[0].specs
 
 
-async def test_settings_survive_dockers_updates_and_safe_needs_new_nodes(api: Api) -> None:
+async def test_settings_survive_dockers_updates(api: Api) -> None:
     async def update(status: int = 200, **settings: Any) -> Any:
         version = (await api.get("/swarm"))["Version"]["Index"]
         refusal = await api.post("/swarm/update", {"Name": "default", **settings}, status, version=version)
@@ -201,9 +200,6 @@ async def test_settings_survive_dockers_updates_and_safe_needs_new_nodes(api: Ap
     assert await update(ReleasePolicy="swarm", ReleaseHistory=0) == await update() == (None, None)
     assert "use safe or swarm" in await update(400, ReleasePolicy="fast")
     assert "from 0 to 20" in await update(400, ReleaseHistory=21)
-    node = await api.cluster.add_node("old")
-    await api.cluster.write(lambda tx: tx.change(tx.node(node.id), description=replace(node.description, level=5)))
-    assert (await update(400, ReleasePolicy="safe")).endswith("update pyswarm on old")
 
 
 @pytest.mark.slow

@@ -81,8 +81,9 @@ def test_port_passes_between_the_router_and_a_service_in_any_order_of_a_deployme
     proxy, web = cluster.create(publishing("proxy", 80)), cluster.create(spec(name="web"))
 
     def send(service_id: str, wanted: ServiceSpec) -> None:
-        version = cluster.service(service_id).meta.version
-        cluster.write(lambda tx: services.update_service(tx, service_id, version, wanted, cluster.now, with_stack=True))
+        cluster.write(
+            lambda tx: services.store_spec(tx, tx.service(service_id), wanted, cluster.now, "", with_stack=True)
+        )
         cluster.settle()
 
     send(web.id, routed("web"))

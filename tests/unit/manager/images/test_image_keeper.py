@@ -1,7 +1,5 @@
 """The leader's decisions about copies and the clean-up, and what the scheduler and the findings make of images."""
 
-import json
-import zlib
 from dataclasses import replace
 
 import pytest
@@ -13,8 +11,6 @@ from core.model import (
     AcmeSettings,
     Availability,
     Blob,
-    Config,
-    ConfigSpec,
     Image,
     ImageStatus,
     Node,
@@ -25,7 +21,6 @@ from core.model import (
     RouterSpec,
     TaskState,
 )
-from core.settings.labels import STACK, STACK_RECORD
 from manager.diagnosis import Code, Severity, of_service
 from manager.images import catalog
 from manager.images.findings import problem_of
@@ -228,30 +223,24 @@ def test_clean_up_keeps_no_unused_project_files_and_no_unfinished_push():
     assert cluster.stored() == set()
 
 
-def test_clean_up_keeps_what_specs_tasks_and_the_rollback_of_a_stack_use():
+def test_clean_up_keeps_what_specs_and_tasks_use():
     cluster = ImageCluster("m1")
-    recorded, running, _, previous, current = images = [cluster.push(build) for build in range(5)]
+    _, running, _, previous, current = images = [cluster.push(build) for build in range(5)]
     service = cluster.create(cluster.using(running))
     cluster.run_agents()
     for image in images[2:]:
         cluster.update(service.id, cluster.using(image))
     for task in cluster.tasks(service.id)[1:-1]:
         cluster.report(task.id, TaskState.SHUTDOWN)
-    tagged = reference_of(cluster.image(recorded).spec).replace("@", ":1@")
-    data = zlib.compress(json.dumps({"specs": {"web": {"Image": tagged}}}).encode())
-    for name, content in ((f"shop{STACK_RECORD}", data), (f"bad{STACK_RECORD}", b"damaged")):
-        record = Config(name, spec=ConfigSpec(name, {STACK: "shop"}, content))
-        cluster.write(lambda tx, record=record: tx.create(record))
     cluster.write(lambda tx: catalog.prune_images(tx, cluster.now, 0, 0))
     users = users_by_image(cluster.store)
     assert {image.id: users[reference_of(image.spec)] for image in cluster.store.all(Image)} == {
-        recorded: ["the rollback of stack shop"],
         running: ["a task of service web"],
         previous: ["the previous spec of service web"],
         current: ["service web"],
     }
-    with pytest.raises(FailedPrecondition, match="is used by the rollback of stack shop"):
-        cluster.write(lambda tx: catalog.remove_image(tx, recorded))
+    with pytest.raises(FailedPrecondition, match="is used by a task of service web"):
+        cluster.write(lambda tx: catalog.remove_image(tx, running))
 
 
 def test_clean_up_runs_again_after_the_last_user_is_gone():

@@ -5,6 +5,7 @@ from pathlib import Path
 from identity.credentials import Credentials
 from raft.api import MAX_CHUNK, MAX_COMMAND, Consensus, Leadership, Member, StateMachine, Timing
 from raft.consensus import RaftNode
+from raft.formats import mark_log
 from raft.membership import Change
 from raft.recovery import create_from_copy, force_new_cluster, replay_log, voters
 from raft.storage import state
@@ -28,6 +29,7 @@ __all__ = [
     "exists",
     "force_new_cluster",
     "inspect_log",
+    "mark_log",
     "open_member",
     "replay_log",
     "voters",

@@ -110,6 +110,6 @@ def remedy_while_down(node: Node) -> str:
     """Return what to do about a node that is not ready."""
     if reports_engine_error(node):
         return "see `pyswarm info` and `systemctl status pyswarm docker` there"
-    if node.status.message == OTHER_VERSION:
-        return "run `pyswarm node upgrade`"
+    if node.description is not None and node.description.has_other_version:
+        return "start it if it is off, and run `pyswarm node upgrade`"
     return "start or reconnect it"

@@ -59,7 +59,7 @@ from proto.ca_pb2_grpc import add_NodeCAServicer_to_server
 from proto.dispatcher_pb2_grpc import add_DispatcherServicer_to_server
 from proto.raft_pb2_grpc import add_RaftServicer_to_server
 from proto.streams_pb2_grpc import add_StreamsServicer_to_server
-from raft import Leadership, Locked, Member, open_member, replay_log
+from raft import Leadership, Locked, Member, mark_log, open_member, replay_log
 
 _LEAD_TIMEOUT = 30.0
 _STOP_GRACE = 0.5
@@ -140,6 +140,7 @@ class Manager:
         self._announcing: asyncio.Task[None] | None = None
         self._led = asyncio.Event()
         self._watch_cluster(self._follow_settings)
+        self._watch_cluster(self._mark_log)
         self.store.watch(self._follow_size)
         self._unwatch = self._raft.watch_leadership(self._follow)
 
@@ -299,6 +300,10 @@ class Manager:
         if self.store.cluster is not None:
             spec = self.store.cluster.spec
             self._raft.set_snapshots(spec.snapshot_interval, spec.keep_old_snapshots)
+
+    def _mark_log(self) -> None:
+        if self.store.cluster is not None and not needs_migration(self.store):
+            mark_log(self._config.folder)
 
     def _follow_size(self, commit: Commit) -> None:
         self._raft.set_timing(timing_for(self._credentials.timeout_factor, *self.store.size()))

@@ -9,6 +9,7 @@ from core.errors import FailedPrecondition, InvalidArgument
 from core.files import move_file, sync_folder
 from proto import raft_pb2 as pb
 from raft import codec
+from raft.formats import check_log
 from raft.membership import Change, Configuration, Membership, Peer
 from raft.messages import NOOP, Entry
 from raft.storage.errors import DamagedState, writing
@@ -100,6 +101,7 @@ def create(
 
 def load(folder: Path, cluster_id: str, node_id: str, sync: Sync = os.fdatasync, unlock_key: bytes = b"") -> State:
     """Raises the errors of `load_keys` and `read` before any file is changed. Raises StorageFailed if a write fails."""
+    check_log(folder)
     keys = load_keys(folder, unlock_key)
     found, snapshot = read(folder, cluster_id, node_id, keys)
     with writing(folder):

@@ -21,7 +21,7 @@ from tests.support.lab.cluster import new_hosts
 from tests.support.lab.laptops import enable_gateway, new_token
 from tests.support.lab.one_offs import SERVICES, deploy_shop, jobs
 from tests.support.servers.cutting_relay import CuttingRelay
-from tests.support.servers.versions import PROJECT, RELEASE_0_4, unpack
+from tests.support.servers.versions import PROJECT, unpack_last_release
 from tests.support.system.ssh import Laptop
 from tests.support.waiting import wait_for
 
@@ -254,8 +254,8 @@ def test_input_of_a_killed_docker_command_has_no_end(cluster, way):
 
 
 @all_ways
-def test_client_of_0_4_works(cluster, ways, way, tmp_path):
-    old = way._replace(environment=way.environment | {"PYTHONPATH": str(unpack(RELEASE_0_4, tmp_path))})
+def test_command_of_the_last_release_works(cluster, ways, way, tmp_path):
+    old = way._replace(environment=way.environment | {"PYTHONPATH": str(unpack_last_release(tmp_path))})
     assert old.output("exec", "-i", way.service, "cat", input=DATA) == DATA
     assert old.output("stack", "run", way.service, "cat", input=DATA) == DATA
     if way in (ways["gateway"], ways["node"]):

@@ -7,8 +7,7 @@ from collections.abc import Collection
 
 from core.errors import InvalidArgument
 from core.model import Release, Service, ServiceSpec
-from core.settings.labels import STACK
-from manager.rules.handover import active_rivals_of, common_addresses
+from manager.rules.handover import active_rivals_of, common_addresses, with_common_addresses
 from manager.rules.release_contents import index_of
 from manager.rules.releases import services_of, unpacked
 from manager.state.store import Transaction, View
@@ -16,7 +15,7 @@ from manager.state.store import Transaction, View
 
 def takes_over(view: View, release: Release, spec: ServiceSpec, current: Service | None) -> bool:
     """Return whether `spec` gives a service a route or port of a service that the release removes last."""
-    for leaving in _leaving(view, release):
+    for leaving in _leaving_with(view, release, spec):
         known = common_addresses(leaving.spec, current.spec) if current else []
         if set(common_addresses(leaving.spec, spec)).difference(known):
             return True
@@ -25,14 +24,14 @@ def takes_over(view: View, release: Release, spec: ServiceSpec, current: Service
 
 def hand_over(tx: Transaction, release: Release, unready: Collection[str]) -> None:
     """Give the clients to all services that take over, unless one of them is among the names `unready`."""
-    wanted = unpacked(release.specs).wanted.values()
-    giver_ids = set()
+    if not index_of(release).removed_last:
+        return
+    giver_ids: set[str] = set()
     takers = set()
-    for leaving in _leaving(tx, release):
-        names = {spec.name for spec in wanted if common_addresses(leaving.spec, spec)}
-        if names:
-            giver_ids.add(leaving.id)
-            takers |= names
+    for spec in unpacked(release.specs).wanted.values():
+        if givers := _leaving_with(tx, release, spec):
+            giver_ids.update(giver.id for giver in givers)
+            takers.add(spec.name)
     if not takers.isdisjoint(unready):
         return
     for service in services_of(tx, release.stack).values():
@@ -67,6 +66,7 @@ def check_handovers(view: View, service: Service) -> None:
         )
 
 
-def _leaving(view: View, release: Release) -> list[Service]:
-    services = filter(None, map(view.service_by_name, index_of(release).removed_last))
-    return [service for service in services if service.spec.labels.get(STACK) == release.stack]
+def _leaving_with(view: View, release: Release, spec: ServiceSpec) -> list[Service]:
+    """Return the services that the release removes last, and that have a route or port of `spec`."""
+    leaving = index_of(release).removed_last
+    return [other for other in with_common_addresses(view, spec) if other.spec.name in leaving] if leaving else []

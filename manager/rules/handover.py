@@ -9,7 +9,8 @@ from core.host_addresses import PortHolders
 from core.model import PortConfig, PublishMode, Service, ServiceSpec
 from core.settings.labels import STACK
 from core.settings.service import settings_of
-from manager.rules.releases import active_release, services_of
+from manager.rules.release_contents import index_of
+from manager.rules.releases import active_release
 from manager.state.store import View
 
 
@@ -32,15 +33,28 @@ def common_addresses(one: ServiceSpec, other: ServiceSpec) -> list[str]:
     return found
 
 
+def with_port_numbers_of(view: View, spec: ServiceSpec) -> list[Service]:
+    """Return the services that publish the number of a port of `spec`, with any protocol, address and mode."""
+    numbers = [str(port.published_port) for port in (spec.endpoint.ports if spec.endpoint else ())]
+    return list({other.id: other for number in numbers for other in view.find(Service, "port", number)}.values())
+
+
+def with_common_addresses(view: View, spec: ServiceSpec) -> list[Service]:
+    """Return the services of the spec's stack that have one of its routes, or of its ports in the routing mesh."""
+    stack = spec.labels.get(STACK)
+    if not stack:
+        return []
+    hosts = (host for route in settings_of(spec).routes for host in route.hosts)
+    routed = (other for host in hosts for other in view.find(Service, "host", host))
+    found = {other.id: other for other in (*routed, *with_port_numbers_of(view, spec))}
+    in_stack = (found[key] for key in sorted(found) if found[key].spec.labels.get(STACK) == stack)
+    return [other for other in in_stack if common_addresses(spec, other.spec)]
+
+
 def rivals_of(view: View, service: Service) -> list[Service]:
     """Return the other services of the stack that share a route or port with this one, if one of the two is passive."""
-    stack = service.spec.labels.get(STACK)
-    if not stack or not (settings_of(service.spec).routes or (service.spec.endpoint and service.spec.endpoint.ports)):
-        return []
-    others = [other for other in services_of(view, stack).values() if other.id != service.id]
-    if not service.is_passive:
-        others = [other for other in others if other.is_passive]
-    return [other for other in others if common_addresses(service.spec, other.spec)]
+    others = (other for other in with_common_addresses(view, service.spec) if other.id != service.id)
+    return [other for other in others if service.is_passive or other.is_passive]
 
 
 def active_rivals_of(view: View, service: Service) -> list[Service]:
@@ -64,5 +78,4 @@ def may_share_ports(view: View, service: Service, spec: ServiceSpec) -> bool:
     if any(rival.spec.name == spec.name for rival in rivals_of(view, service)):
         return True
     release = active_release(view, spec.labels.get(STACK, ""))
-    members = release.services if release is not None else ()
-    return any(member.name == service.spec.name and member.is_removed_last for member in members)
+    return release is not None and service.spec.name in index_of(release).removed_last

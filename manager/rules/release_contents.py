@@ -34,7 +34,7 @@ class MemberIndex:
         self.by_name = {member.name: member for member in members}
         self.changed = tuple(member for member in members if member.action not in (Action.KEEP, Action.SKIP))
         self.changed_names = frozenset(member.name for member in self.changed)
-        self.removed_last = tuple(member.name for member in members if member.is_removed_last)
+        self.removed_last = frozenset(member.name for member in members if member.is_removed_last)
         self.in_conflict = tuple(member.name for member in members if member.conflict)
         """The names of the services that are removed before the others change."""
         self.has_removals = any(member.action == Action.REMOVE for member in members)

@@ -29,7 +29,7 @@ from manager.orchestrator.update_status import HALTED, is_unfinished, state_of
 from manager.routing.ports import own_ports, ports_of
 from manager.routing.route_checks import SpecChange, check_routes, with_route_ports
 from manager.routing.router_commands import refuse_router, refuse_router_name
-from manager.rules.handover import may_share_ports
+from manager.rules.handover import may_share_ports, with_port_numbers_of
 from manager.rules.logins import login_of
 from manager.rules.sidecars import changes_group, is_sidecar
 from manager.rules.stopped import start_command
@@ -287,7 +287,7 @@ def port_holders(view: View, spec: ServiceSpec, service_id: str = "") -> Iterato
     services of a rename do not count, because the release hands their ports over.
     """
     wanted = _published(spec)
-    for other in view.services() if any(port.published_port for port in ports_of(spec)) else ():
+    for other in with_port_numbers_of(view, spec):
         is_same = other.id == service_id if service_id else other.spec.name == spec.name
         if not is_same and not is_router(other.spec.task):  # `check_routes` explains the router's ports
             for held in _ports_of(other):

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from core.limits import MANY_SERVICES
 from core.model import Expiry, Release, ReleaseCause, ReleaseRequest, RemovedService, Service, ServiceSpec, UpdateState
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, Cause, Revert, State
@@ -79,6 +80,9 @@ def note_removal(tx: Transaction, service: Service) -> None:
     release = newest_release(tx, service.spec.labels.get(STACK, ""))
     if release is None:
         return
+    is_full = release.state not in ACTIVE and len(release.removed) == _MAX_REMOVED
+    if is_full and len(release.services) > MANY_SERVICES:
+        return  # `stack rm` would write the large release once for each of its services
     record = RemovedService(service.spec.name, service.id, service.endpoint.virtual_ips)
     others = [item for item in release.removed if item.name != record.name]
     tx.change(release, removed=(record, *others)[:_MAX_REMOVED], ended_at=_end_of(release))

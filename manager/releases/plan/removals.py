@@ -14,6 +14,9 @@ from manager.rules.tasks import example_task, is_live
 from manager.scheduler.fits import could_replace, node_fits
 from manager.state.store import View
 
+_ROUTER = "the router's ports"
+_ROOM = "reserved room"
+
 
 def with_removal_times(
     view: View, changed: Sequence[ReleasedService], services: Mapping[str, Service], wanted: Mapping[str, ServiceSpec]
@@ -23,13 +26,48 @@ def with_removal_times(
     `services` are the stack's present services, and `wanted` has all its specs after the release.
     """
     specs = [wanted[member.name] for member in changed if member.action != Action.REMOVE]
+    has_removals = len(specs) < len(changed)
+    needs = {spec.name: _needs_of(view, spec) for spec in specs} if has_removals else {}
     found = []
     for member in changed:
         if member.action == Action.REMOVE and member.name in services:
-            conflict = _conflict(view, services[member.name], specs, services, wanted)
+            held = _held_by(view, services[member.name])
+            candidates = [spec for spec in specs if not held.isdisjoint(needs[spec.name])]
+            conflict = _conflict(view, services[member.name], candidates, services, wanted)
             member = replace(member, is_removed_last=not conflict, conflict=conflict)
         found.append(member)
     return found
+
+
+def _needs_of(view: View, spec: ServiceSpec) -> set[object]:
+    """Return keys for all that `spec` may need for itself. `_contested` is too slow for all pairs of a large stack."""
+    needs = _exclusive_keys(view, Service(spec=spec))
+    if settings_of(spec).routes:
+        needs.add(_ROUTER)
+    if _lacks_room(view, spec):
+        needs.add(_ROOM)
+    return needs
+
+
+def _held_by(view: View, leaving: Service) -> set[object]:
+    """Return the keys of `_needs_of` for which another service may have to wait until `leaving` is removed."""
+    held = {_ROOM, *_exclusive_keys(view, leaving)}
+    of_router = {port.published_port for port in router_ports(router_of(view).spec)}
+    if not held.isdisjoint(of_router):
+        held.add(_ROUTER)
+    return held | of_router if settings_of(leaving.spec).routes else held
+
+
+def _exclusive_keys(view: View, service: Service) -> set[object]:
+    spec = service.spec
+    return {
+        spec.name.lower(),
+        *_written_by(view, service),
+        *(port.published_port for port in ports_of(spec)),
+        *_fixed_addresses(spec),
+        *spec.task.node_networks,
+        *_devices(spec),
+    }
 
 
 def _conflict(
@@ -100,9 +138,14 @@ def _devices(spec: ServiceSpec) -> set[str]:
 
 def _needs_room_of(view: View, leaving: Service, spec: ServiceSpec) -> bool:
     """Return whether a task with `spec` finds a node only in the place of a task of `leaving`."""
-    if spec.task.resources is None or spec.task.resources.reservations is None:
+    if not _lacks_room(view, spec):
         return False
     task = example_task(Service(spec=spec))
-    if any(not fit.objections for fit in node_fits(view, task, ())):
-        return False
     return any(could_replace(view, task, old) for old in view.tasks_of_service(leaving.id) if is_live(old))
+
+
+def _lacks_room(view: View, spec: ServiceSpec) -> bool:
+    """Return whether the spec reserves resources, and no node could run its task now."""
+    if spec.task.resources is None or spec.task.resources.reservations is None:
+        return False
+    return all(fit.objections for fit in node_fits(view, example_task(Service(spec=spec)), ()))

@@ -120,6 +120,12 @@ def _hosts_of_service(service: Service) -> set[str]:
     return {host for route in settings_of(service.spec).routes for host in route.hosts}
 
 
+def _ports_of_service(service: Service) -> set[str]:
+    """Return the numbers of the published ports that the service asks for, or still has."""
+    wanted = service.spec.endpoint.ports if service.spec.endpoint else ()
+    return {str(port.published_port) for port in (*wanted, *service.endpoint.ports) if port.published_port}
+
+
 def _main_of_service(service: Service) -> list[str]:
     sidecar = settings_of(service.spec).sidecar
     return [sidecar.main.lower()] if sidecar is not None else []
@@ -201,6 +207,7 @@ _ALL: tuple[StoredKind[Any], ...] = (
             "path": lambda service: paths_in(service.spec.task),
             "image": lambda service: images_of(service.spec.task),
             "host": _hosts_of_service,
+            "port": _ports_of_service,
             "domain": lambda service: set(map(wildcard_of, _hosts_of_service(service))),
             "autoscale": lambda service: (autoscale.LABEL,) if autoscale.LABEL in service.spec.labels else (),
             "network": lambda service: [reference.network_id for reference in service.spec.task.networks],

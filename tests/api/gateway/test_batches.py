@@ -119,7 +119,7 @@ async def test_invalid_batch_is_refused(cluster, session, body: dict, expected: 
 
 async def test_compressed_body_is_checked_and_limited(cluster, session) -> None:
     valid = json.dumps({"Reads": [{"Path": "/swarm"}]}).encode()
-    for data, expected in (zlib.compress(valid), 200), (valid, 400), (zlib.compress(valid + b" " * (17 << 20)), 413):
+    for data, expected in (zlib.compress(valid), 200), (valid, 400), (zlib.compress(valid + b" " * (65 << 20)), 413):
         async with session.post(
             f"http://daemon{BATCH}", data=data, headers={"Content-Encoding": "deflate"}
         ) as response:
@@ -131,7 +131,7 @@ async def test_reads_keep_their_limits_and_long_lists(gateway: RunningGateway, m
     for name in ("one", "two", "three"):
         await gateway.cluster.run(name)
     monkeypatch.setattr("pyswarm.daemon.http.response._BATCH", 2)
-    large = Read("/pyswarm/services/check", body=[spec("web", Env=["A=" + "x" * 2_000_000])])
+    large = Read("/pyswarm/services/volumes", body=spec("web", Env=["A=" + "x" * 2_000_000]))
     listed, (status, _) = await together(admin, [Read("/services"), large])
     assert (listed, status) == (await alone(admin, Read("/services")), 413)
 

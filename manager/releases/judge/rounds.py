@@ -55,7 +55,7 @@ class Rounds:
 
     def standing(self, view: View, service: Service, judge: Callable[[], Standing], now: int) -> Standing:
         """Return the result of `judge` if this turn has time for it, and otherwise what is known."""
-        objects = (service, *view.tasks_of_service(service.id))
+        objects: list[StoreObject] = [service, *view.tasks_of_service(service.id)]
         known = self._known.get(service.id)
         if known is not None and not _are_same(known.objects, objects):
             known = None

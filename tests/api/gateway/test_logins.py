@@ -179,7 +179,11 @@ async def test_failed_logins_of_an_address_are_limited(gateway: RunningGateway, 
 
 async def test_connections_and_bodies_are_limited(gateway: RunningGateway, monkeypatch) -> None:
     large = head("POST /login/invitation", "Content-Length: 100000") + b" " * 100_000
-    assert await status_of(gateway, large) == 413
+    reader, writer = await connection(gateway)
+    writer.write(large)
+    assert b" 413 " in await reader.readuntil(b"\r\n\r\n")
+    assert b"/login/invitation can have at most 64KiB" in await reader.read(200)
+    writer.transport.abort()
     assert await status_of(gateway, head("GET /", host="other.test")) == 403
     assert await status_of(gateway, head("POST /login/invitation", "Origin: https://other.test")) == 403
     monkeypatch.setattr(server, "REQUEST_SECONDS", 2.0)

@@ -49,7 +49,7 @@ def lines_with(pattern: str, pages: dict[Path, str]) -> list[str]:
 
 
 def test_only_the_page_on_upgrades_names_versions_of_pyswarm() -> None:
-    """The page on formats also has a table of the versions' feature levels."""
+    """The page on formats also has a table of the versions' formats."""
     headings = re.findall(r"^## (\d+\.\d+)\.\d+$", (ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)
     current = re.findall(r'^version = "(\d+\.\d+)', (ROOT / "pyproject.toml").read_text(), re.MULTILINE)
     minor = "|".join(map(re.escape, headings + current))

@@ -1,10 +1,8 @@
-"""The team `blog`, with limits, the deployer `ana`, and a stack with releases. These need version 0.4.0 or later."""
+"""The team `blog`, with limits, the deployer `ana`, and a stack with releases."""
 
 import json
-from dataclasses import replace
 from typing import Any
 
-from pyswarm.common.gateway import parse_link
 from tests.support.lab.cluster import Cluster, accepts
 from tests.support.lab.installations import Command
 from tests.support.lab.shop import script
@@ -26,13 +24,6 @@ def create_team(admin: Command) -> str:
 def wait_for_gateway(cluster: Cluster, manager: str) -> None:
     address = cluster.host(manager).address
     wait_for(f"the gateway of {manager} listens", lambda: accepts(address, _GATEWAY_PORT))
-
-
-def through_gateway(command: Command, token: str, cluster: Cluster, manager: str) -> Command:
-    """Return a command that uses the output of `user token`, and only this manager's gateway."""
-    wait_for_gateway(cluster, manager)
-    link = replace(parse_link(token), addresses=(cluster.host(manager).address,))
-    return command.with_variables(PYSWARM_TOKEN=link.text)
 
 
 def deploy_two_releases(ana: Command) -> None:

@@ -55,12 +55,6 @@ class ShopStack:
         self._deploy(command)
         assert _running_tasks(self._cluster) == self._tasks
 
-    def check_volume_is_restored(self, command: Command) -> None:
-        command.run("exec", "shop_store", "rm", "/data/row")
-        command.run("volume", "restore", "shop_data")
-        self.check_files("m1")
-        assert _running_tasks(self._cluster) != self._tasks
-
     def _deploy(self, command: Command) -> None:
         file = self._folder / "compose.yml"
         command.run("stack", "deploy", "--resolve-image=never", "--project-paths=copy", f"-c={file}", "shop")

@@ -1,4 +1,4 @@
-"""The stack `till`, which has stored variables and is stopped. Both exist since version 0.6.0."""
+"""The stack `till`, which has stored variables and is stopped."""
 
 import json
 from dataclasses import dataclass

@@ -179,12 +179,19 @@ def _restart(targets: Sequence[_Target], version: str, logins: Logins) -> Client
         _at_the_same_time(restart, managers[1:])
         _at_the_same_time(restart, workers)
         client = logins.working_manager()
-        for target in targets:
-            with _stopping_at(target, "Updates may wait for it."):
-                why_not = partial(why_not_registered, client, target.node["ID"], version)
-                wait_until(f"{hostname(target.node)} is not healthy", why_not)
+        _at_the_same_time(partial(_wait_for_session, client=client, version=version, unlock_key=unlock_key), targets)
     wait_for_services(client, complete)
     return client
+
+
+def _wait_for_session(target: _Target, client: Client, version: str, unlock_key: str) -> None:
+    def why_not() -> str:
+        reason = why_not_registered(client, target.node["ID"], version)
+        # The host knows the cause, and a manager that has restarted once more needs the key again.
+        return reason and (target.host.why_unhealthy(version, target.is_manager, unlock_key) or reason)
+
+    with _stopping_at(target, "Updates may wait for it."):
+        wait_until(f"{hostname(target.node)} is not healthy", why_not)
 
 
 def _finish_reboots(targets: Sequence[_Target], reboots: Reboots, reboots_all: bool) -> None:

@@ -1,141 +1,183 @@
 """`node upgrade`, `node rm --drain` and `recover --ssh` on Debian machines with systemd."""
 
-import shutil
-import subprocess
-import sys
+import os
+import time
 from functools import partial
-from pathlib import Path
 
 import pytest
 
+from core.settings.releases import ACTIVE
 from pyswarm.tools.dev.image import built_from_busybox
-from tests.support.lab.cluster import SERVE, fetch
-from tests.support.lab.load import load_on
+from tests.support.lab.cluster import SERVE, fetch, ignoring_errors
+from tests.support.lab.upgraded_shop import DEPLOY, REPLICAS, compose_file, visitors_on
 from tests.support.servers.repositories import CREDENTIALS
-from tests.support.servers.versions import (
-    RELEASE_0_3,
-    RELEASE_0_4,
-    RELEASE_0_5,
-    RELEASE_0_6,
-    THIS_VERSION,
-    Release,
-    unpack,
-)
+from tests.support.servers.versions import THIS_VERSION
 from tests.support.system.debian_machine import build_package, with_version
-from tests.support.system.new_machines import LOCK, Machines, laptop, machines, python_of
+from tests.support.system.new_machines import Machines, laptop, machines
+from tests.support.system.released_machines import (
+    MANAGERS,
+    add_machines,
+    api_of,
+    form_five_nodes,
+    released_client,
+    using,
+)
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(3000)]
 
 __all__ = ["laptop", "machines"]
-OLD = "0.3.0.dev0"
-NODES = ("m1", "m2", "m3", "w1")
+OLD = "0.7.0"
+NODES = (*MANAGERS, "w1")
+"""The nodes that stay on."""
+OLD_SECONDS = 620 if os.environ.get("PYSWARM_TEST_LONG") else 20
 WEB = ("--name", "web", "--publish", "8080:80", "--stop-grace-period", "1s", "--no-resolve-image")
 
 
-def released_client(release: Release, folder: Path) -> str:
-    """Install a released version beside this one's libraries, and return its command."""
-    pip = (sys.executable, "-m", "pip", "install", "-q", "--no-deps", "--target", folder / "installed")
-    source = unpack(release, folder / "source")
-    shutil.copy(LOCK, source)  # the archive has none
-    subprocess.run([*pip, source], check=True)
-    program = folder / "pyswarm"
-    program.write_text(f'#!/bin/sh\nPYTHONPATH={folder}/installed exec {sys.executable} -P -m pyswarm "$@"\n')
-    program.chmod(0o755)
-    return str(program)
+def versions(machines: Machines) -> list[str]:
+    return [api_of(machines, name).header("/_ping", {}, "Server").split()[0].split("/")[1] for name in NODES]
 
 
-def add_machines(machines: Machines, *names: str) -> None:
-    """Boot machines with the image `app`, on which pip can also install version 0.3.0."""
-    for name in names:
-        machine = machines.new(name)
-        machine.run("docker", "import", "-", "app", input=built_from_busybox())
-        download = (sys.executable, "-m", "pip", "download", "-q", "-d", machine.disk / "srv/wheels")
-        for_its_python = (f"--python-version={python_of(machine.disk)}", "--only-binary=:all:")
-        subprocess.run(
-            [*download, *for_its_python, "-c", LOCK, "jsonschema"], check=True
-        )  # only version 0.3.0 needs it
+def installed(machines: Machines) -> set[str]:
+    pattern = "opt/pyswarm/lib/python3*/site-packages/pyswarm_orchestrator-*.dist-info"
+    return {path.name for name in NODES for path in machines.all[name].disk.glob(pattern)}
 
 
-def test_released_cluster_is_upgraded_under_load_and_a_node_is_removed(machines, laptop, tmp_path):
-    add_machines(machines, *NODES)
-    own, laptop.program = laptop.program, released_client(RELEASE_0_3, tmp_path)
-    laptop.pyswarm("init", "--ssh", "root@m1", "--autolock", "--dispatcher-heartbeat", "2s")
-    laptop.pyswarm("node", "add", "--role", "manager", "root@m2", "vagrant@m3")
-    laptop.pyswarm("node", "add", "root@w1")
-    laptop.pyswarm("service", "create", *WEB, "--replicas", "4", "app", "sh", "-c", SERVE)
-    laptop.program = own
+def containers(machines: Machines) -> set[str]:
+    """Return the name and the start time of each running container."""
+    script = "docker ps -q | xargs -r docker inspect -f '{{.Name}} {{.State.StartedAt}}'"
+    return {line for name in NODES for line in machines.all[name].run("sh", "-c", script).stdout.splitlines()}
 
-    def shown(template: str, *command: str) -> list[str]:
-        return sorted(laptop.pyswarm(*command, "--format", template).stdout.split())
 
-    def versions() -> list[str]:
-        return [
-            laptop.pyswarm("-H", f"ssh://root@{name}", "version", "-f", "{{.Server.Version}}").stdout.strip()
-            for name in NODES
-        ]
+def kill_leader(machines: Machines) -> None:
+    """Kill the daemon that leads now, if there is one. systemd starts it again, with the installed version."""
+    for name in MANAGERS:
+        node = ignoring_errors(lambda name=name: own_node(machines, name))()
+        if node and node["ManagerStatus"].get("Leader"):
+            print(f"killing the leader {name}")
+            machines.all[name].run("systemctl", "kill", "--signal=KILL", "--kill-whom=main", "pyswarm", check=False)
+            return
 
-    unknown = laptop.run("node", "upgrade")
-    assert (unknown.exit, "cannot log in to w1" in unknown.stderr, versions()) == (1, True, [OLD] * 4)
-    tasks, wheels = shown("{{.ID}}", "service", "ps", "web"), machines.all["m3"].disk / "srv/wheels"
-    with load_on([(machines.addresses[name], 8080) for name in NODES]) as load:
-        wheels.rename(wheels.with_name("later"))
-        failed = laptop.run("node", "upgrade", *(f"root@{name}" for name in NODES))
-        print(failed.stderr)
-        assert (failed.exit, "The upgrade has stopped at m3" in failed.stderr) == (1, True)
-        assert versions() == [OLD, THIS_VERSION, OLD, OLD]
-        assert "different versions" in laptop.pyswarm("-H", "ssh://root@m2", "node", "ls").stderr
-        wheels.with_name("later").rename(wheels)
-        print(laptop.pyswarm("node", "upgrade").stderr)
-    print(f"{load.seen.requests} requests, failed: {load.seen.failures}")
-    assert (load.seen.failures, load.seen.requests > 1000) == ([], True)
-    assert (versions(), shown("{{.ID}}", "service", "ps", "web")) == ([THIS_VERSION] * 4, tasks)
-    assert "Heartbeat Period: 2 seconds" in laptop.pyswarm("info").stdout
+
+def own_node(machines: Machines, name: str):
+    return api_of(machines, name).get(f"/nodes/{name}")
+
+
+def check_nothing_changes_if_a_node_cannot_take_part(machines: Machines, laptop) -> None:
+    files = installed(machines)
+    off = laptop.run("node", "upgrade")
+    assert (off.exit, "cannot log in to w2" in off.stderr) == (1, True)
+    minority = laptop.run("node", "upgrade", "root@m1", "root@w1")
+    assert (minority.exit, "also name m2, m3" in minority.stderr) == (1, True)
+    wheels = machines.all["w1"].disk / "srv/wheels"
+    wheels.rename(wheels.with_name("later"))
+    machines.all["w1"].run("/opt/pyswarm/bin/pip", "uninstall", "-y", "cronsim")  # as if the version needed a new one
+    without_pypi = laptop.run("node", "upgrade", *(f"root@{name}" for name in NODES))
+    assert (without_pypi.exit, "w1 cannot be upgraded. Nothing was changed" in without_pypi.stderr) == (1, True)
+    wheels.with_name("later").rename(wheels)
+    assert (versions(machines), installed(machines)) == ([OLD] * len(NODES), files)
+
+
+def test_five_nodes_are_upgraded_under_traffic_in_a_release_while_leaders_are_killed(machines, laptop, tmp_path):
+    def releases():
+        return api_of(machines, "m1").get("/pyswarm/stacks/shop/releases")
+
+    def has_lost_w2() -> bool:
+        shown = laptop.pyswarm("service", "ps", "-f", "desired-state=running", "--format", "{{.Node}}", "shop_web")
+        return len(shown.lines) == REPLICAS and "w2" not in shown.lines
+
+    released = released_client(tmp_path)
+    with using(laptop, released):
+        form_five_nodes(machines, laptop, "--autolock", "--dispatcher-heartbeat=3s")
+        laptop.pyswarm(*DEPLOY, stdin=compose_file("1", store_on="w1", image="app"))
+        machines.all["w2"].poweroff()
+        wait_for("the tasks of w2 are replaced", has_lost_w2, timeout=180)
+    check_nothing_changes_if_a_node_cannot_take_part(machines, laptop)
+
+    with visitors_on(machines.addresses[name] for name in NODES) as visitors:
+        with using(laptop, released):
+            laptop.pyswarm(*DEPLOY, "--detach", stdin=compose_file("2", store_on="w1", image="app", watch="4m"))
+        visitors.wait_for("2")
+        running = containers(machines)
+        with laptop.start("node", "upgrade", *(f"root@{name}" for name in MANAGERS)) as command:
+            for line in command.stderr:
+                print(time.strftime("%X"), line, end="")
+                if line.endswith("restarting the daemon\n"):
+                    assert installed(machines) >= {f"pyswarm_orchestrator-{THIS_VERSION}.dist-info"}
+                    kill_leader(machines)
+        assert command.returncode == 0
+        assert versions(machines) == [THIS_VERSION] * 3 + [OLD]
+
+        time.sleep(OLD_SECONDS)
+        status = laptop.run("status").stdout
+        print(status)
+        assert (f"{OLD} on w1, w2" in status, "pyswarm node upgrade" in status) == (True, True)
+        assert releases()[0]["State"] in ACTIVE
+        print(laptop.pyswarm("node", "upgrade", "root@w1").stderr)
+        assert containers(machines) == running
+
+        wait_for("the release ends", lambda: releases()[0]["State"] not in ACTIVE, timeout=600)
+        assert [release["State"] for release in releases()] == ["succeeded", "succeeded"]
+        visitors.wait_for("2")
+    print(f"{visitors.requests} requests")
+    assert visitors.failures == {}
+    assert containers(machines) < running
+    assert laptop.pyswarm("exec", "shop_store", "cat", "/data/starts").lines == ["started"]
+
+    machines.boot_after_shutdown("w2")
+    wait_for("w2 is back", ignoring_errors(lambda: "version" in own_status(machines, "w2")), timeout=120)
     assert laptop.pyswarm("node", "upgrade").stderr.count(f"has {THIS_VERSION} already") == 4
-    assert "pyswarm update --log-limit 50m" in laptop.pyswarm("status").stdout
+    assert (
+        laptop.pyswarm("node", "ls", "--format", "{{.Status}} {{.PyswarmVersion}}").lines
+        == [f"Ready {THIS_VERSION}"] * 5
+    )
+    assert "Heartbeat Period: 3 seconds" in laptop.pyswarm("info").stdout
 
     print(laptop.pyswarm("node", "rm", "--drain", "m1").stderr)
-    assert shown("{{.Hostname}}", "node", "ls") == ["m2", "m3", "w1"]
+    assert sorted(laptop.pyswarm("node", "ls", "--format", "{{.Hostname}}").lines) == ["m2", "m3", "w1", "w2"]
     assert "root@m1" not in laptop.pyswarm("context", "inspect").stdout
     assert machines.all["m1"].run("docker", "ps", "-aq").stdout == ""
 
 
-@pytest.mark.parametrize(
-    ("release", "version"),
-    [(RELEASE_0_4, "0.4.0.dev0"), (RELEASE_0_5, "0.5.0.dev0"), (RELEASE_0_6, "0.6.0.dev0")],
-    ids=str,
-)
-def test_cluster_is_upgraded_at_the_addresses_that_its_client_has_stored(machines, laptop, tmp_path, release, version):
-    add_machines(machines, "m1", "w1")
-    own = laptop.program
-    laptop.program = released_client(release, tmp_path)
-    laptop.pyswarm("init", "--ssh", "root@m1")
-    laptop.pyswarm("node", "add", "vagrant@w1")
-    laptop.pyswarm("service", "create", *WEB, "--replicas", "2", "app", "sh", "-c", SERVE)
-    laptop.program = own
-    list_versions = ("node", "ls", "--format", "{{.PyswarmVersion}}")
-    assert laptop.pyswarm(*list_versions).lines == [version] * 2
-    tasks = laptop.pyswarm("service", "ps", "-q", "web").lines
+def own_status(machines: Machines, name: str) -> str:
+    return api_of(machines, "m1").get(f"/nodes/{name}")["Status"].get("Message", "")
 
-    print(laptop.pyswarm("node", "upgrade").stderr)
-    assert laptop.pyswarm(*list_versions).lines == [THIS_VERSION] * 2
-    assert laptop.pyswarm("service", "ps", "-q", "web").lines == tasks
+
+def test_command_finishes_an_upgrade_that_was_begun_by_hand_through_an_old_manager(machines, laptop, tmp_path):
+    add_machines(machines, *MANAGERS)
+    with using(laptop, released_client(tmp_path)):
+        laptop.pyswarm("init", "--ssh", "root@m1")
+        laptop.pyswarm("node", "add", "--role", "manager", "root@m2", "vagrant@m3")
+        laptop.pyswarm("service", "create", *WEB, "--replicas", "2", "app", "sh", "-c", SERVE)
+        tasks = laptop.pyswarm("service", "ps", "-q", "-f", "desired-state=running", "web").lines
+    machines.all["m2"].run("sh", "-c", "cat >/tmp/pyswarm.deb", input=build_package().read_bytes())
+    machines.all["m2"].run("apt-get", "install", "-y", "/tmp/pyswarm.deb")
+    wait_for("m2 leads", ignoring_errors(lambda: own_node(machines, "m2")["ManagerStatus"].get("Leader")))
+
+    print(laptop.pyswarm("--host", "ssh://root@m1", "node", "upgrade").stderr)
+    assert laptop.pyswarm("node", "ls", "--format", "{{.PyswarmVersion}}").lines == [THIS_VERSION] * 3
+    assert laptop.pyswarm("service", "ps", "-q", "-f", "desired-state=running", "web").lines == tasks
 
 
 def test_package_and_pip_upgrade_nodes_of_either_installation(machines, laptop, tmp_path):
     names, package = ("m1", "w1", "w2"), build_package()
-    older = str(with_version(package, "0.3.1", tmp_path / "older"))
+    older = str(with_version(package, "0.7.1", tmp_path / "older"))
     add_machines(machines, *names)
-    own, laptop.program = laptop.program, released_client(RELEASE_0_3, tmp_path)
-    laptop.pyswarm("init", "--ssh", "root@m1")
-    laptop.pyswarm("node", "add", "--package", older, "root@w1", "vagrant@w2")
-    laptop.pyswarm("service", "create", *WEB, "--replicas", "3", "app", "sh", "-c", SERVE)
-    laptop.program = own
-    tasks = laptop.pyswarm("service", "ps", "-q", "web").lines
+    with using(laptop, released_client(tmp_path)):
+        laptop.pyswarm("init", "--ssh", "root@m1")
+        laptop.pyswarm("service", "create", *WEB, "--mode", "global", "app", "sh", "-c", SERVE)
+        (first_task,) = laptop.pyswarm("service", "ps", "-q", "web").lines
 
     refused = laptop.run("node", "upgrade", "--package", older, "root@m1")
-    assert (refused.exit, f"has version 0.3.1, but this command has {THIS_VERSION}" in refused.stderr) == (1, True)
-    print(laptop.pyswarm("node", "upgrade", "--package", str(package), "root@m1", "root@w1").stderr)
+    assert (refused.exit, f"has version 0.7.1, but this command has {THIS_VERSION}" in refused.stderr) == (1, True)
+    print(laptop.pyswarm("node", "upgrade", "--package", str(package)).stderr)
+
+    laptop.pyswarm("node", "add", "--package", older, "root@w1", "vagrant@w2")  # only its number is older
+    running = ("service", "ps", "--format", "{{.CurrentState}}", "web")
+    wait_for("web runs on all nodes", lambda: laptop.pyswarm(*running).stdout.count("Running") == 3)
+    tasks = laptop.pyswarm("service", "ps", "-q", "web").lines
+    assert first_task in tasks
+    print(laptop.pyswarm("node", "upgrade", "--package", str(package), "root@w1").stderr)
     print(laptop.pyswarm("node", "upgrade", "vagrant@w2").stderr)
     assert laptop.pyswarm("node", "ls", "--format", "{{.PyswarmVersion}}").lines == [THIS_VERSION] * 3
     assert laptop.pyswarm("service", "ps", "-q", "web").lines == tasks

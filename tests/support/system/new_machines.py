@@ -6,8 +6,9 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -149,13 +150,22 @@ def laptop(tmp_path):
     return Laptop(tmp_path)
 
 
+@contextmanager
+def new_machines(folder: Path, laptop: Laptop) -> Iterator[Machines]:
+    """Create the network, and remove it with its machines when the block ends."""
+    machines = Machines(folder, laptop)
+    machines.switch.up()
+    try:
+        yield machines
+    finally:
+        for name, machine in machines.all.items():
+            machine.poweroff()
+            machines.switch.detach(name)
+            shutil.rmtree(machine.disk)
+        machines.switch.down()
+
+
 @pytest.fixture
 def machines(tmp_path, laptop):
-    machines = Machines(tmp_path, laptop)
-    machines.switch.up()
-    yield machines
-    for name, machine in machines.all.items():
-        machine.poweroff()
-        machines.switch.detach(name)
-        shutil.rmtree(machine.disk)
-    machines.switch.down()
+    with new_machines(tmp_path, laptop) as machines:
+        yield machines

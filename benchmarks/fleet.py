@@ -44,6 +44,7 @@ from manager.dispatcher import DispatcherServicer
 from manager.server.config import Bootstrap, ManagerConfig
 from manager.server.manager import Manager
 from manager.state.store import Commit
+from pyswarm.daemon.wire.service import read_service_spec
 from tests.support.memory.direct import connect_directly
 
 PORT = 24377
@@ -109,7 +110,7 @@ async def leader(agents: int, spec: ClusterSpec | None = None) -> AsyncIterator[
     authority = Authority(cluster.id, cluster.root_ca.cert, cluster.root_ca.key)
     own = Node(id=new_id(), role=Role.MANAGER, spec=NodeSpec(role=Role.MANAGER))
     with TemporaryDirectory() as folder:
-        config = ManagerConfig(Path(folder), f"127.0.0.1:{PORT}", "127.0.0.1", PORT)
+        config = ManagerConfig(Path(folder), f"127.0.0.1:{PORT}", "127.0.0.1", PORT, read_service_spec)
         manager = Manager(config, authority.credentials(own.id, Role.MANAGER), SteadyClock(), bootstrap=True)
         await manager.start(Bootstrap(cluster, own), ())
         try:

@@ -65,6 +65,7 @@ from manager.server.config import Bootstrap, ManagerConfig
 from manager.server.manager import Manager
 from manager.state.store import Transaction
 from manager.streams.node_streams import Streams
+from pyswarm.daemon.wire.service import read_service_spec
 
 REPLICAS = 100
 LARGE = "large"
@@ -202,7 +203,7 @@ async def running(authority: Authority, node_id: str, port: int, bootstrap: Boot
     credentials = authority.credentials(node_id, Role.MANAGER)
     credentials.timeout_factor = _TIMEOUT_FACTOR
     with TemporaryDirectory() as folder:
-        config = ManagerConfig(Path(folder), f"127.0.0.1:{port}", "127.0.0.1", port)
+        config = ManagerConfig(Path(folder), f"127.0.0.1:{port}", "127.0.0.1", port, read_service_spec)
         manager = Manager(config, credentials, SteadyClock(), bootstrap=bootstrap is not None)
         await manager.start(bootstrap, [f"127.0.0.1:{PORT}"])
         try:

@@ -32,6 +32,7 @@ from manager.server.config import Bootstrap, ManagerConfig
 from manager.server.manager import Manager
 from manager.state.store import Commit, EventKind
 from proto.dispatcher_pb2 import AgentMessage
+from pyswarm.daemon.wire.service import read_service_spec
 
 MANAGERS = 3
 _PORTS = 10
@@ -196,7 +197,7 @@ def _run(setup: Setup, number: int, is_new: bool, shared: Sequence[Shared]) -> N
 
 async def _manage(setup: Setup, number: int, is_new: bool, shared: Sequence[Shared]) -> None:
     node_id, port, bootstraps = setup.managers[number], PORT + number * _PORTS, is_new and number == 0
-    config = ManagerConfig(setup.folder / node_id, ADDRESSES[number], "127.0.0.1", port)
+    config = ManagerConfig(setup.folder / node_id, ADDRESSES[number], "127.0.0.1", port, read_service_spec)
     manager = Manager(config, setup.authority.credentials(node_id, Role.MANAGER), SteadyClock(), bootstrap=bootstraps)
     watch = Watch(manager)
     if bootstraps:

@@ -5954,8 +5954,6 @@ Global___Image: _TypeAlias = Image  # noqa: Y015
 
 @_typing.final
 class AddedImage(_message.Message):
-    """Leaders up to version 0.4.0 send only the id, as an ObjectId."""
-
     DESCRIPTOR: _descriptor.Descriptor
 
     ID_FIELD_NUMBER: _builtins.int

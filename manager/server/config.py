@@ -7,6 +7,7 @@ from pathlib import Path
 from core.clock import MILLISECOND, SECOND
 from core.model import Cluster, Node
 from core.timing import timing
+from manager.state_migrations.stack_records import ReadSpec
 from raft import Timing
 
 TIMING = Timing(
@@ -38,6 +39,7 @@ class ManagerConfig:
     """The address (host:port) to which the other nodes connect."""
     listen_host: str
     listen_port: int
+    read_spec: ReadSpec
     """The port of the main server. The server for nodes without a certificate uses the next port number."""
     log_keys: tuple[bytes, ...] = field(default=(b"",), repr=False)
     """The keys for the log. They come from the node's key file. An empty key opens a log that is not encrypted. A new

@@ -99,7 +99,8 @@ class Manager:
             ),
         )
         self.clock = clock = ClusterClock(self.store, steady_clock, WallClock())
-        replicator = Replicator(self.store, self._raft, clock, Migrator(self.store, self._raft, clock).migrate)
+        migrator = Migrator(self.store, self._raft, clock, config.read_spec)
+        replicator = Replicator(self.store, self._raft, clock, migrator.migrate)
         self.replicator = replicator
         self.traffic = TrafficTable(self.store)
         self._readings = Readings()

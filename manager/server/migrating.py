@@ -11,6 +11,7 @@ from manager.state.replicator import Propose
 from manager.state.store import Change, Store, Transaction
 from manager.state.store.entry import split_changes
 from manager.state_migrations import Step, migration_steps, needs_migration
+from manager.state_migrations.stack_records import ReadSpec
 from raft import Consensus
 
 _ENTRY_SIZE = 256 << 10
@@ -20,7 +21,8 @@ log = logger("manager.migrations")
 
 
 class Migrator:
-    def __init__(self, store: Store, consensus: Consensus, clock: Clock) -> None:
+    def __init__(self, store: Store, consensus: Consensus, clock: Clock, read_spec: ReadSpec) -> None:
+        self._read_spec = read_spec
         self._store = store
         self._consensus = consensus
         self._clock = clock
@@ -35,7 +37,7 @@ class Migrator:
         self._check_majority()
         term = self._consensus.leadership.term
         log.info("migrating the cluster's state")
-        for step in migration_steps(self._store, self._clock.now()):
+        for step in migration_steps(self._store, self._clock.now(), self._read_spec):
             # A large state would block the event loop for so long that this manager loses its leadership.
             for changes in await asyncio.to_thread(_entries_of, step, self._store.copy()):
                 if self._consensus.leadership.term != term:  # another leader may have changed the objects

@@ -48,6 +48,7 @@ from manager.state.log_keys import with_log_key
 from manager.state.store import Change, Store, Transaction, View, encode_entry
 from manager.state.store.entry import split_changes
 from manager.state_migrations import Step, migration_steps
+from manager.state_migrations.stack_records import ReadSpec
 from manager.storage import targets
 from manager.storage.volumes.recovery import awaiting_restore
 from manager.transactions.nodes import forget_node
@@ -102,6 +103,7 @@ def restore(
     addr: str,
     host: str,
     now: int,
+    read_spec: ReadSpec,
     keep_blob: Callable[[BlobData], None] = lambda _: None,
 ) -> Credentials:
     """Create the log of a new first manager from a backup. `folder` must not exist. `addr` is host:port.
@@ -114,7 +116,7 @@ def restore(
         keep_blob(data)
         digests.add(data.blob.digest)
 
-    return start_from(read_copy(file, passphrase, keep), digests, folder, addr, host, now)
+    return start_from(read_copy(file, passphrase, keep), digests, folder, addr, host, now, read_spec)
 
 
 def start_from(
@@ -124,6 +126,7 @@ def start_from(
     addr: str,
     host: str,
     now: int,
+    read_spec: ReadSpec,
     adapt: Callable[[Transaction], None] = lambda tx: None,
 ) -> Credentials:
     """Like `restore`, with a backup's store and the digests of this node's blobs. `adapt` changes the state."""
@@ -131,7 +134,7 @@ def start_from(
     node, issued = first_manager(_cluster(store), new_id(), csr, Availability.ACTIVE, now)
     node = replace(node, status=NodeStatus(addr=host))
     replace_nodes = partial(with_first_node, first=node, now=now, blobs=blobs)
-    steps: list[Step] = [*migration_steps(store, now), replace_nodes, adapt]
+    steps: list[Step] = [*migration_steps(store, now, read_spec), replace_nodes, adapt]
     for decide in steps:
         if changes := _changes(store, decide):
             store.apply(store.index + 1, b"", encode_entry(changes, now, store.spec))

@@ -21,7 +21,7 @@ from manager.state.store import Transaction, View
 from manager.state_migrations.codes import add_codes
 from manager.state_migrations.networks import add_ingress_network
 from manager.state_migrations.nodes import add_down_times
-from manager.state_migrations.stack_records import convert_stack_records
+from manager.state_migrations.stack_records import ReadSpec, convert_stack_records
 from manager.state_migrations.targets import add_failed_repositories
 from manager.state_migrations.updates import add_update_details
 
@@ -34,23 +34,25 @@ class Migration(NamedTuple):
     run: Step
 
 
-MIGRATIONS = (
-    # This one must stay first: managers of 0.1.0 know no formats, but stop at a network.
-    Migration(3, add_ingress_network),
-    # Versions up to 0.7.0 raised the format without these repairs, so a state of any earlier format may need them.
-    Migration(10, add_down_times),
-    Migration(10, add_codes),
-    Migration(10, add_update_details),
-    Migration(10, add_failed_repositories),
-    Migration(10, convert_stack_records),
-)
+def migrations(read_spec: ReadSpec) -> tuple[Migration, ...]:
+    """Return all migrations, in their order."""
+    return (
+        # This one must stay first: managers of 0.1.0 know no formats, but stop at a network.
+        Migration(3, add_ingress_network),
+        # Versions up to 0.7.0 raised the format without these repairs, so a state of any earlier format may need them.
+        Migration(10, add_down_times),
+        Migration(10, add_codes),
+        Migration(10, add_update_details),
+        Migration(10, add_failed_repositories),
+        Migration(10, partial(convert_stack_records, read_spec=read_spec)),
+    )
 
 
 def needs_migration(view: View) -> bool:
     return view.cluster is not None and _format_of(view.cluster) < FORMAT
 
 
-def migration_steps(view: View, now: int) -> list[Step]:
+def migration_steps(view: View, now: int, read_spec: ReadSpec) -> list[Step]:
     """Return the steps that the state still needs. Commit the changes of each before the next one runs.
 
     The first step stores the new format. Managers of earlier versions stop at its entry, so they never apply, and
@@ -59,7 +61,7 @@ def migration_steps(view: View, now: int) -> list[Step]:
     if view.cluster is None or not needs_migration(view):
         return []
     former = _format_of(view.cluster)
-    missing = [migration.run for migration in MIGRATIONS if former < migration.format]
+    missing = [migration.run for migration in migrations(read_spec) if former < migration.format]
     return [partial(_set_format, migrating_from=former), *missing, partial(_mark_nodes, now=now), _set_format]
 
 

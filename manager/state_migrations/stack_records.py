@@ -7,8 +7,9 @@ spec deleted this config.
 
 import json
 import zlib
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
+from typing import Any
 
 from core.errors import PyswarmError
 from core.ids import id_from
@@ -21,7 +22,6 @@ from manager.rules.release_contents import Specs, packed
 from manager.rules.releases import active_release, releases_of, services_of, without_restarts
 from manager.state.store import Transaction, View
 from manager.transactions import secrets_and_configs
-from pyswarm.daemon.wire.service import read_service_spec
 
 _SUFFIX = ".before-last-change"
 _MAX_NAME = 64
@@ -29,17 +29,19 @@ _MAX_TEXT = 256 << 20
 """In bytes, after decompression."""
 _MESSAGE = "deployed by an earlier version, without a release"
 
+ReadSpec = Callable[[Any], ServiceSpec]
+"""Reads a spec in the JSON of the HTTP API, which only the daemon knows. Raises PyswarmError."""
 Record = Mapping[str, ServiceSpec | None]
 """The earlier specs by the services' names. None stands for a service that did not exist."""
 
 
-def convert_stack_records(tx: Transaction) -> None:
+def convert_stack_records(tx: Transaction, read_spec: ReadSpec) -> None:
     """Replace each record by a release. A config that no rollback could have used stays as it is."""
     for config in list(tx.configs()):
         stack = config.spec.labels.get(STACK, "")
         if config.superseded_by or config.spec.name != stack[: _MAX_NAME - len(_SUFFIX)] + _SUFFIX:
             continue
-        record = _read(stack, config.spec.data)
+        record = _read(stack, config.spec.data, read_spec)
         if record is None or not services_of(tx, stack):
             continue
         if tx.get(Release, id_from(config.id)) is None:
@@ -48,11 +50,11 @@ def convert_stack_records(tx: Transaction) -> None:
             secrets_and_configs.remove(tx, Config, config.id)
 
 
-def _read(stack: str, data: bytes) -> Record | None:
+def _read(stack: str, data: bytes, read_spec: ReadSpec) -> Record | None:
     """Return None if the record is damaged, or has a service outside the stack. A user may have written it."""
     try:
         found = json.loads(zlib.decompressobj().decompress(data, _MAX_TEXT))["specs"]
-        record = {name: None if spec is None else read_service_spec(spec) for name, spec in found.items()}
+        record = {name: None if spec is None else read_spec(spec) for name, spec in found.items()}
         packed(Specs({name: spec for name, spec in record.items() if spec}, {}))  # raises for invalid Unicode
     except (zlib.error, ValueError, KeyError, TypeError, AttributeError, RecursionError, PyswarmError):
         return None

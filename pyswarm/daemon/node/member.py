@@ -403,12 +403,14 @@ class Member:
     def _new_manager(self, bootstrap: bool) -> Manager:
         from manager.server.config import ManagerConfig  # ManagerRole has loaded these modules
         from manager.server.manager import Manager
+        from pyswarm.daemon.wire.service import read_service_spec
 
         config = ManagerConfig(
             self._state.raft,
             str(self.addresses.advertised),
             self.addresses.listening.host,
             self.addresses.listening.port,
+            read_service_spec,
             self.keychain.log_keys,
         )
         return Manager(

@@ -25,6 +25,7 @@ from pyswarm.daemon.node.keychain import load_keychain
 from pyswarm.daemon.node.member import Member
 from pyswarm.daemon.node.state import Membership, StateDir
 from pyswarm.daemon.node_api import InitRequest, RestoreRequest
+from pyswarm.daemon.wire.service import read_service_spec
 from worker.images.store import BlobStore
 
 _CONTACT_SECONDS = 3.0
@@ -171,7 +172,15 @@ async def restore(config: DaemonConfig, state: StateDir, request: RestoreRequest
             writer.commit()
 
     credentials = await asyncio.to_thread(
-        recovery.restore, backup, request.passphrase, state.raft, str(address), address.host, now, keep
+        recovery.restore,
+        backup,
+        request.passphrase,
+        state.raft,
+        str(address),
+        address.host,
+        now,
+        read_service_spec,
+        keep,
     )
     keychain = save_membership(state, membership, credentials)
     return Member(config, state, membership, credentials, keychain)

@@ -74,6 +74,7 @@ class ManagerRole:
     async def start(self) -> None:
         """Return once the manager leads a new cluster, or is a member of an existing cluster."""
         await import_late("manager.server.manager")
+        await import_late("pyswarm.daemon.wire.service")
         manager = self._new_manager(self._bootstrap is not None)
         self._starting = manager
         try:

@@ -175,10 +175,7 @@ class StateDir:
 
     def save(self, membership: Membership) -> None:
         """Save `membership` durably. Raises OSError."""
-        fields = asdict(membership)
-        if not membership.data_path:
-            del fields["data_path"]  # earlier versions do not accept this field
-        replace_private_file(self._node, json.dumps(fields).encode())
+        replace_private_file(self._node, json.dumps(asdict(membership)).encode())
 
     def interfaces(self) -> dict[str, str]:
         """Return the saved interface name of each IP address; empty if the file is missing or damaged."""

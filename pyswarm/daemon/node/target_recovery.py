@@ -23,6 +23,7 @@ from pyswarm.daemon.node.joining import save_membership
 from pyswarm.daemon.node.member import Member
 from pyswarm.daemon.node.state import Membership, StateDir
 from pyswarm.daemon.node_api import RecoveryPlan, RecoveryRequest, VolumeBackup
+from pyswarm.daemon.wire.service import read_service_spec
 from worker.images.store import BlobStore
 from worker.volumes import local_copy, trees
 from worker.volumes.interfaces import VolumeError
@@ -66,7 +67,15 @@ async def recover(config: DaemonConfig, state: StateDir, request: RecoveryReques
         now=now,
     )
     credentials = await asyncio.to_thread(
-        recovery.start_from, store, set(own.sizes()), state.raft, str(address), address.host, now, adapt
+        recovery.start_from,
+        store,
+        set(own.sizes()),
+        state.raft,
+        str(address),
+        address.host,
+        now,
+        read_service_spec,
+        adapt,
     )
     return Member(config, state, membership, credentials, save_membership(state, membership, credentials))
 

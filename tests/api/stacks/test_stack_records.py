@@ -3,6 +3,7 @@
 import json
 import zlib
 from base64 import b64encode
+from functools import partial
 from typing import Any
 
 import aiohttp
@@ -13,12 +14,15 @@ from core.settings.labels import STACK
 from core.settings.releases import State
 from manager.rules.releases import expiry_of, releases_of
 from manager.state_migrations.stack_records import convert_stack_records
+from pyswarm.daemon.wire.service import read_service_spec
 from tests.api.stacks.shop import LONG_WATCH, Shop
 from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.memory.memory_cluster import MemoryCluster
 
 RECORD = "shop.before-last-change"
 OWN = {"Name": "shop_x", "Labels": {STACK: "shop"}, "TaskTemplate": {"ContainerSpec": {"Image": "busybox"}}}
+
+convert = partial(convert_stack_records, read_spec=read_service_spec)
 
 
 def record_of(specs: dict[str, Any]) -> bytes:
@@ -57,7 +61,7 @@ async def test_rollback_undoes_the_recorded_deployment(
     await store_record(session, record_of({"shop_db": None}), record_of(changed))
     after, tasks = await shown_specs(session), cluster.tasks
 
-    await cluster.write(convert_stack_records)
+    await cluster.write(convert)
     (release,) = cluster.store.all(Release)
     assert (list(cluster.store.configs()), cluster.tasks) == ([], tasks)
     assert next(iter(cluster.store.secrets())).id in release.earlier_pins
@@ -77,9 +81,9 @@ async def test_record_follows_the_releases_keeps_the_ttl_and_is_converted_once(
     await store_record(session, record_of({"shop_web": before["shop_web"]}))
     expiry, (record,) = expiry_of(store, "shop"), store.configs()
 
-    await shop.cluster.write(convert_stack_records)
+    await shop.cluster.write(convert)
     await shop.cluster.write(lambda tx: tx.create(record))  # as after a crash before the record's deletion
-    await shop.cluster.write(convert_stack_records)
+    await shop.cluster.write(convert)
     assert [release.number for release in releases_of(store, "shop")] == [2, 1]
     assert (expiry_of(store, "shop").at, list(store.configs())) == (expiry.at, [])
     await shop.pyswarm("stack", "rollback", "shop")
@@ -91,7 +95,7 @@ async def test_running_restart_stays_the_newest_release(shop: Shop, session: aio
     await shop.deploy(1, **LONG_WATCH)
     await shop.pyswarm("stack", "restart", "--detach", "shop_web")
     await store_record(session, record_of({"shop_x": OWN}))
-    await shop.cluster.write(convert_stack_records)
+    await shop.cluster.write(convert)
     restart, converted, _ = releases_of(shop.cluster.store, "shop")
     assert (restart.state, restart.options.is_restart, converted.state) == (State.RUNNING, True, State.SUCCEEDED)
 
@@ -113,5 +117,5 @@ async def test_config_that_no_rollback_could_use_stays(cluster: MemoryCluster, s
     await session.post("http://d/services/create", json=OWN, raise_for_status=True)
     await store_record(session, data)
     index = cluster.store.index
-    await cluster.write(convert_stack_records)
+    await cluster.write(convert)
     assert cluster.store.index == index

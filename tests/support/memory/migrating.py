@@ -4,6 +4,7 @@ from core.ids import new_id
 from core.model import Cluster, StoreObject
 from manager.state.store import Change, EventKind, Store, encode_entry
 from manager.state_migrations import Step, migration_steps
+from pyswarm.daemon.wire.service import read_service_spec
 
 STORED_AT = 1_000
 _MIGRATED_AT = 2_000
@@ -18,7 +19,7 @@ def stored(*items: StoreObject) -> Store:
 
 def migrate(store: Store) -> Store:
     """Run each step of the migration twice, as after a change of the leader."""
-    for step in migration_steps(store, _MIGRATED_AT):
+    for step in migration_steps(store, _MIGRATED_AT, read_service_spec):
         for _ in range(2):
             _commit(store, _changes_of(step, store), _MIGRATED_AT)
     return store

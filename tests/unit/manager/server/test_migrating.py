@@ -11,6 +11,7 @@ from manager.server.migrating import Migrator
 from manager.state.replicator import Replicator
 from manager.state.store import Change, EventKind, Store, encode_entry
 from manager.state_migrations import needs_migration
+from pyswarm.daemon.wire.service import read_service_spec
 from raft import Member
 from tests.support.fakes.clock import ManualClock
 from tests.support.memory.one_manager import LoneConsensus
@@ -52,7 +53,8 @@ def first_version() -> Store:
 
 def leader_of(store: Store, entries: int = -1, same_version=(True, True, False)) -> tuple[Replicator, CutConsensus]:
     consensus, clock = CutConsensus(store, entries, same_version), ManualClock()
-    return Replicator(store, consensus, clock, Migrator(store, consensus, clock).migrate), consensus
+    migrator = Migrator(store, consensus, clock, read_service_spec)
+    return Replicator(store, consensus, clock, migrator.migrate), consensus
 
 
 def check_is_migrated(store: Store) -> None:

@@ -21,6 +21,7 @@ from manager.server.recovery import remove_other_managers, restore, with_first_n
 from manager.state.backup import sealed, write_copy
 from manager.state.store import Store, Transaction, encode_entry
 from proto.access_pb2 import MEMBERS
+from pyswarm.daemon.wire.service import read_service_spec
 from raft import MAX_COMMAND, codec, create_from_copy
 from raft.storage import state
 from raft.storage.journal import SUFFIX
@@ -151,7 +152,7 @@ def backup(monkeypatch: pytest.MonkeyPatch) -> bytes:
 
 def test_restored_manager_has_the_root_certificate_of_the_backup(tmp_path: Path, backup: bytes) -> None:
     folder = tmp_path / "raft"
-    credentials = restore(BytesIO(backup), PASSPHRASE, folder, "192.0.2.1:2377", "192.0.2.1", NOW)
+    credentials = restore(BytesIO(backup), PASSPHRASE, folder, "192.0.2.1:2377", "192.0.2.1", NOW, read_service_spec)
     identity = credentials.identity
     held = state.load(folder, identity.cluster_id, identity.node_id)
     held.journal.close()
@@ -184,5 +185,13 @@ def test_join_tokens_of_the_backup_are_replaced(cluster: SmallCluster) -> None:
 def test_truncated_backup_leaves_no_log(tmp_path: Path, backup: bytes, keep: float) -> None:
     folder = tmp_path / "raft"
     with pytest.raises(InvalidArgument, match="backup"):
-        restore(BytesIO(backup[: int(keep * len(backup))]), PASSPHRASE, folder, "192.0.2.1:2377", "192.0.2.1", NOW)
+        restore(
+            BytesIO(backup[: int(keep * len(backup))]),
+            PASSPHRASE,
+            folder,
+            "192.0.2.1:2377",
+            "192.0.2.1",
+            NOW,
+            read_service_spec,
+        )
     assert not list(tmp_path.rglob(f"*{SUFFIX}"))

@@ -21,7 +21,7 @@ def test_snapshot_of_a_later_version_is_refused() -> None:
     store = Store()
     store.restore(1, iter([snapshot(FORMAT)]))
     assert store.cluster == Cluster(id="c1", format=FORMAT, meta=store.cluster.meta)
-    with pytest.raises(InvalidArgument, match="a newer version of pyswarm wrote it"):
+    with pytest.raises(InvalidArgument, match="a newer version of pyswarm wrote this state"):
         store.restore(1, iter([snapshot(FORMAT + 1)]))
 
 

@@ -40,7 +40,7 @@ async def old_leader(cluster: Cluster) -> AsyncIterator[str]:
 
 
 def serialized(**arguments: CallValue) -> bytes:
-    return CallFields(values=arguments).SerializeToString()
+    return CallFields(values=arguments).SerializeToString(deterministic=True)
 
 
 async def refusal(stub: ControlStub, name: str, arguments: bytes = b"") -> PyswarmError:

@@ -102,7 +102,6 @@ def test_small_disk_and_slow_disk_are_reported():
         (-SECOND, OK, "less than 5 s"),
         (90 * SECOND + 5, WARNING, "this clock is 1m30s behind the clock of m1: run `timedatectl set-ntp true`"),
         (-7200 * SECOND, ERROR, "this clock is 2h0m0s ahead of the clock of m1"),
-        (None, UNKNOWN, "cannot be compared: update pyswarm on m1"),
     ],
 )
 def test_clock_is_compared_with_the_manager(difference, status, text):

@@ -25,7 +25,7 @@ from core.model import (
 )
 from core.settings.sidecars import NETWORK
 from manager.allocator.hostnames import hostname_for
-from manager.allocator.hosts import conflicts
+from manager.allocator.hosts import awaits_first_upgraded_node, conflicts
 from manager.allocator.networks import NetworkTable
 from manager.allocator.peers import peers_of
 from manager.allocator.ports import PortTable
@@ -192,6 +192,9 @@ class Allocator:
         self._without_subnet.discard(network_id)
         network = tx.network(network_id)
         if network is None or network.subnets or network.removed:
+            return
+        if awaits_first_upgraded_node(tx.nodes()):
+            self._without_subnet.add(network_id)
             return
         allocated = self._addresses.allocate_network(network, tx.cluster or Cluster(), tx.nodes())
         if allocated != network:

@@ -14,6 +14,13 @@ def conflicts(network: Network, node: Node) -> bool:
     return is_automatic and any(map(IPv4Network(network.subnets[0].subnet).overlaps, _needed_by([node])))
 
 
+def awaits_first_upgraded_node(nodes: Iterable[Node]) -> bool:
+    """Return whether all stored descriptions are from another version, so that they may lack the hosts' subnets."""
+    described = (node.description for node in nodes if node.description is not None)
+    first = next(described, None)
+    return first is not None and first.has_other_version and all(item.has_other_version for item in described)
+
+
 def avoided_by(nodes: Iterable[Node]) -> Iterator[set[IPv4Network]]:
     """Yield sets of subnets to avoid, each smaller than the one before. The last one has only the needed subnets.
 

@@ -53,17 +53,22 @@ def of_managers(nodes: Sequence[Node]) -> Iterator[Finding]:
     spare = reachable - (len(managers) // 2 + 1)
     effect = f"the cluster can lose {spare} more" if spare > 0 else "one more failure stops all changes"
     for node in lost:
-        repair = "repair its disk" if node.has_hung_disk else "restart it"
         yield Finding(
             Code.QUORUM,
             Severity.ERROR,
             f"manager cannot be reached; {reachable} of {len(managers)} answer: {effect}",
-            f"{repair}, or remove it with `pyswarm node demote` and `pyswarm node rm` and add a new one",
+            f"{_repair_of(node)}, or remove it with `pyswarm node demote` and `pyswarm node rm` and add a new one",
             subject=subject_of_node(node),
         )
     if len(managers) == 2 and not lost:
         message = "two managers tolerate no failure: if either fails, the cluster cannot be changed"
         yield Finding(Code.QUORUM, Severity.WARNING, message, "add a third, or demote one", subject=CLUSTER)
+
+
+def _repair_of(manager: Node) -> str:
+    if manager.description is not None and manager.description.has_other_version:
+        return "upgrade it with `pyswarm node upgrade`"
+    return "repair its disk" if manager.has_hung_disk else "restart it"
 
 
 def completed(

@@ -11,6 +11,7 @@ from manager.diagnosis import Code, of_service
 from manager.diagnosis.nodes import of_nodes
 from manager.dispatcher.nodes import Machine, as_upgraded, register
 from manager.rules.releases import active_release
+from manager.state_migrations.networks import add_ingress_network
 from tests.support.memory.site import Site, app
 from tests.support.memory.small_cluster import SmallCluster, spec
 
@@ -147,3 +148,16 @@ def test_lost_node_holds_nothing_up_and_stays_down_until_its_upgrade(cluster: Sm
 
     register_with(cluster, OLD, FORMAT)
     assert (cluster.node(OLD).status.state, cluster.node(OLD).other_version_since) == (NodeState.READY, 0)
+
+
+def test_new_ingress_network_avoids_the_subnets_that_only_upgraded_nodes_report() -> None:
+    cluster = SmallCluster(nodes=2)
+    for node_id in ("node-0", "node-1"):
+        register_with(cluster, node_id, 0)
+    cluster.write(add_ingress_network)
+    cluster.settle()
+
+    node = cluster.node("node-1")
+    cluster.change_node(node.id, description=replace(node.description, format=FORMAT, host_subnets=("10.255.0.9/32",)))
+    (network,) = cluster.store.networks()
+    assert network.subnets[0].subnet == "10.254.0.0/16"

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from core.formats import FORMAT
-from core.model import Availability, NodeState, Placement, TaskState
+from core.model import Availability, EndpointSpec, NodeState, Placement, PortConfig, TaskState
 from core.settings.releases import State
 from manager.diagnosis import Code, of_service
 from manager.diagnosis.nodes import of_nodes
@@ -152,6 +152,9 @@ def test_lost_node_holds_nothing_up_and_stays_down_until_its_upgrade(cluster: Sm
 
 def test_new_ingress_network_avoids_the_subnets_that_only_upgraded_nodes_report() -> None:
     cluster = SmallCluster(nodes=2)
+    published = EndpointSpec(ports=(PortConfig(target_port=80, published_port=8080),))
+    cluster.create(replace(spec(), endpoint=published))  # an unused network would be replaced later
+    cluster.run_agents()
     for node_id in ("node-0", "node-1"):
         register_with(cluster, node_id, 0)
     cluster.write(add_ingress_network)

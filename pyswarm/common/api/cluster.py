@@ -63,6 +63,7 @@ class Cluster(Meta):
     DefaultAddrPool: list[str] | None
     SubnetSize: int
     DataPathPort: int
+    FeatureLevel: NotRequired[int]
     NetworkConversion: NotRequired[NetworkConversion]
 
 

@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 from core.errors import InvalidArgument
+from core.formats import FORMAT
 from core.model import Cluster, ClusterSpec
 from core.model.tunnels import Conversion
 from core.ports import DATA_PATH_PORT
@@ -145,6 +146,7 @@ def show_cluster(cluster: Cluster) -> api.Cluster:
         "DefaultAddrPool": list(cluster.address_pools) or None,
         "SubnetSize": cluster.subnet_size or SUBNET_SIZE,
         "DataPathPort": cluster.data_path_port or DATA_PATH_PORT,
+        "FeatureLevel": FORMAT,  # not in Docker's API
         **omit_none(NetworkConversion=_show_conversion(cluster.conversion) if cluster.conversion else None),
     }
 

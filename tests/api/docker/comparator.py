@@ -37,6 +37,7 @@ OTHER_KEYS = {
     "tasks.NetworksAttachments.Network.Spec.IPAMOptions": "Docker has an empty object for the ingress network",
     "*.Privileges.NoNewPrivileges": "Docker has the field since version 26",
     "services.PreviousSpec": "pyswarm keeps the previous spec if an update changes nothing",
+    "*.FeatureLevel": "only pyswarm names the format of its state",
     "tasks.StopReason": "only pyswarm stores why it has stopped a task",
     "*.Revision": "only pyswarm has versions of secrets and configs",
     "tasks.NodeID": "recorded before the task was placed",

@@ -62,3 +62,4 @@ def test_command_of_the_last_release_plans_and_deploys_a_stack(released: Path, t
         m1.pyswarm("stack", "deploy", *flags)
         wait_for("the service exists", lambda: "shop_db" in m1.pyswarm("service", "ls"))
         assert "No changes." in m1.pyswarm("stack", "plan", *flags)
+        assert len(m1.client.get("/pyswarm/stacks/shop/releases")) == 1

@@ -71,7 +71,7 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
         ended = not_restarted(view, stable, now)
     up_to_date = [task for task in live if not is_dirty(view, task, service_for(service, task))]
     found = [
-        *of_held_up_change(view, service, has_old_tasks=len(up_to_date) < len(live)),
+        *of_held_up_change(view, service, live, has_old_tasks=len(up_to_date) < len(live)),
         *_update(view, service, now),
         *quorum.of_members(view, service, missing),
         *of_cron_job(view, service, now),

@@ -14,6 +14,7 @@ from manager.diagnosis.moves import moves, time_left
 from manager.diagnosis.placement import is_on_down_node, is_prepared_beside, is_waiting, main_reason
 from manager.diagnosis.remedies import has_failed, reason_of, remedy
 from manager.diagnosis.shares import CHECK_THE_SERVER, shares_of
+from manager.diagnosis.versions import UPGRADE
 from manager.finding import (
     Code,
     Finding,
@@ -26,6 +27,7 @@ from manager.finding import (
 )
 from manager.rules.last_servers import last_servers, may_need
 from manager.rules.nodes import is_silent
+from manager.rules.outdated_nodes import needed_on_outdated_node
 from manager.rules.tasks import is_live, label_of
 from manager.state.store import View
 from manager.storage.volumes import findings
@@ -136,6 +138,9 @@ def _prepared(view: View, task: Task, message: str, age: int, now: int) -> Findi
     """Return the finding for a task that only has to start. It adds to `message` what the start waits for."""
     if task.desired_state is TaskState.READY:  # the leader has not asked for the start
         return Finding(Code.STARTING, Severity.PROGRESS, f"{message}: it waits for a restart delay or an old task")
+    if server := needed_on_outdated_node(view, task):
+        message += f": it may need {label_of(view, server)}, and waits for the upgrade of that node"
+        return Finding(Code.VERSIONS, Severity.WARNING, message, "to upgrade all nodes", task, command=UPGRADE)
     if reason := _wait_for_silent_node(view, task, now):
         return Finding(Code.STARTING, Severity.WARNING, f"{message}: {reason}", task=task)
     if task.addresses:

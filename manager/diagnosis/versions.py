@@ -2,16 +2,17 @@
 
 from collections.abc import Iterator, Sequence
 
-from core.model import Node, Service
+from core.model import Node, Service, ServiceMode, Task
 from core.settings.labels import STACK
 from core.versions import mixed_versions
 from manager.finding import CLUSTER, Code, Finding, Severity
 from manager.rules.nodes import hostname_of
 from manager.rules.outdated_nodes import OutdatedNodes
-from manager.rules.releases import active_release
+from manager.rules.releases import active_release, changed_services, services_of
+from manager.rules.tasks import replicas_of
 from manager.state.store import View
 
-_UPGRADE = "pyswarm node upgrade"
+UPGRADE = "pyswarm node upgrade"
 
 
 def of_versions(view: View) -> Iterator[Finding]:
@@ -20,8 +21,11 @@ def of_versions(view: View) -> Iterator[Finding]:
     if not message:
         return
     if OutdatedNodes.of(view).names:
-        message += ". Nodes without the leader's version keep their tasks, but get no changes, so updates wait for them"
-    yield Finding(Code.VERSIONS, Severity.WARNING, message, "to upgrade all", command=_UPGRADE, subject=CLUSTER)
+        message += (
+            ". Nodes without the leader's version keep their tasks, but serve no new port or route, and updates and "
+            "drains wait for them"
+        )
+    yield Finding(Code.VERSIONS, Severity.WARNING, message, "to upgrade all", command=UPGRADE, subject=CLUSTER)
 
 
 def of_outdated_managers(nodes: Sequence[Node]) -> Iterator[Finding]:
@@ -33,15 +37,30 @@ def of_outdated_managers(nodes: Sequence[Node]) -> Iterator[Finding]:
             f"an earlier version of pyswarm runs on {', '.join(outdated)}. Until most managers are upgraded, tasks "
             "keep running, but none is replaced, and changes wait"
         )
-        yield Finding(Code.VERSIONS, Severity.ERROR, message, "to upgrade all", command=_UPGRADE, subject=CLUSTER)
+        yield Finding(Code.VERSIONS, Severity.ERROR, message, "to upgrade all", command=UPGRADE, subject=CLUSTER)
 
 
-def of_held_up_change(view: View, service: Service, has_old_tasks: bool) -> Iterator[Finding]:
-    """Yield a finding if the service's update, or the release of its stack, waits for the upgrade of nodes."""
-    is_released = active_release(view, service.spec.labels.get(STACK, "")) is not None
-    if not (is_released or has_old_tasks or service.trial is not None):
-        return
+def of_held_up_change(view: View, service: Service, live: Sequence[Task], has_old_tasks: bool) -> Iterator[Finding]:
+    """Yield a finding if a change of the service, which has these live tasks, waits for the upgrade of nodes."""
     outdated = OutdatedNodes.of(view)
-    if outdated.hold_up(service):
-        message = f"the {'release' if is_released else 'update'} waits, because {outdated.awaited_upgrade}"
-        yield Finding(Code.VERSIONS, Severity.WARNING, message, "to upgrade all nodes", command=_UPGRADE)
+    if outdated.names and (change := _held_up_change(view, outdated, service, live, has_old_tasks)):
+        message = f"the {change} waits, because {outdated.awaited_upgrade}"
+        yield Finding(Code.VERSIONS, Severity.WARNING, message, "to upgrade all nodes", command=UPGRADE)
+
+
+def _held_up_change(
+    view: View, outdated: OutdatedNodes, service: Service, live: Sequence[Task], has_old_tasks: bool
+) -> str:
+    """Return the kind of change that waits; empty if there is none."""
+    release = active_release(view, service.spec.labels.get(STACK, ""))
+    if release is not None and outdated.hold_up_stack(view, release.stack):
+        changed = {member.name for member in changed_services(release)}
+        only_adds = changed.isdisjoint(services_of(view, release.stack))  # then no other service can say so
+        return "release" if service.spec.name in changed or only_adds else ""
+    if not outdated.hold_up(service):
+        return ""
+    if has_old_tasks or service.trial is not None:
+        return "update"
+    slots = {task.slot for task in live}
+    has_surplus = service.spec.mode is ServiceMode.REPLICATED and len(slots) > replicas_of(service) > 0
+    return "removal of replicas" if has_surplus else ""

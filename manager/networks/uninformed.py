@@ -5,9 +5,9 @@ Otherwise a new task would take clients from tasks that work, and fail their req
 
 from core.model import Task, TaskState
 from manager.dispatcher.feed import Term
-from manager.rules.conditions import serves
-from manager.rules.last_servers import last_servers, may_need, servers_on
+from manager.rules.last_servers import last_servers, may_need
 from manager.rules.nodes import is_lost, is_outdated, is_silent
+from manager.rules.outdated_nodes import needed_on_outdated_node
 from manager.state.store import Commit
 
 
@@ -55,18 +55,7 @@ class UninformedNodes:
             self._servers = last_servers(self._store, self._node_ids)
         if any(may_need(self._store, task, server) for server in self._servers):
             return True
-        return self._may_need_outdated_node(task)
-
-    def _may_need_outdated_node(self, task: Task) -> bool:
-        """Return whether some of the task's connections would fail, while other tasks of its service work.
-
-        Unlike those on a silent node, all tasks on a node of another version keep their clients.
-        """
-        store = self._store
-        outdated = [node_id for node_id in self._node_ids if is_outdated(store.node(node_id))]
-        if not any(may_need(store, task, server) for server in servers_on(store, outdated)):
-            return False
-        return any(serves(store, other) for other in store.tasks_of_service(task.service_id))
+        return needed_on_outdated_node(self._store, task) is not None
 
     def _check_held_tasks(self) -> None:
         self._servers = None

@@ -17,6 +17,7 @@ from manager.rules.clients import has_switched, is_switched, is_switching, pool_
 from manager.rules.conditions import Condition, condition_of
 from manager.rules.logins import login_changed
 from manager.rules.nodes import must_leave, node_changed
+from manager.rules.outdated_nodes import OutdatedNodes
 from manager.rules.sidecars import is_sidecar, members_of
 from manager.rules.stopped import ended_with_service
 from manager.rules.tasks import (
@@ -67,8 +68,10 @@ class ReplicatedOrchestrator:
         self._ordered: set[str] = set()
         """The ids of ordered services."""
         self._postponed: Postponed[str] = Postponed()
+        self._outdated = OutdatedNodes()
 
     def start(self, tx: Transaction, now: int) -> int | None:
+        self._outdated = OutdatedNodes.of(tx)
         self._services.extend(service.id for service in tx.services())
         available = {"", *(node.id for node in tx.nodes() if not must_leave(node))}
         for task in tx.tasks():
@@ -156,6 +159,8 @@ class ReplicatedOrchestrator:
             plan = _keep_present(tx, service, filled, slots)
         if is_switched(service) and pool_move_of(service):
             plan.missing.clear()  # the release has stopped the old tasks with pools
+        if replicas and self._outdated.hold_up(service):
+            plan.surplus.clear()  # nodes of another version would go on sending clients to these tasks
         self._plans[service_id] = plan
         return len(slots)
 

@@ -9,7 +9,7 @@ from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, KEPT_RECORDS, State
 from manager.releases.expiry import remove_expired
 from manager.releases.renames import end_handovers
-from manager.releases.steps import Leader, Routing, advance
+from manager.releases.steps import Leader, Routing, advance, end_unless_begun
 from manager.releases.switch.decisions import undo_failed_switches
 from manager.releases.switch.steps import reported_failure
 from manager.releases.watch.excuses import Silences
@@ -108,7 +108,9 @@ class ReleaseSupervisor:
         expiry = expiry_of(tx, stack)
         if expiry is not None and not expiry.is_paused and now >= max(removal_time(tx, expiry), grace_end):
             remove_expired(tx, stack, expiry, self._leader.ids, now)
-        if not self._outdated.hold_up_stack(tx, stack):
+        if self._outdated.hold_up_stack(tx, stack):
+            end_unless_begun(tx, stack, self._leader, self._outdated.awaited_upgrade, now)
+        else:
             self._advance(tx, stack, now, may_expire=now >= grace_end)
         _tidy(tx, stack, now)
         self._plan_next_check(tx, stack, now)

@@ -12,6 +12,7 @@ from core.limits import MANY_SERVICES
 from core.model import Release, ReleaseCause, ReleasedService, ReleaseMark, Service, ServiceSpec
 from core.model.traffic import RoutingStatus
 from core.settings.releases import Cause, Progress, Revert, Spared, State
+from core.units import format_duration
 from manager.images.catalog import with_pinned_image
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import HALTED, author_of_revert, state_of
@@ -87,6 +88,21 @@ def advance(tx: Transaction, stack: str, leader: Leader, now: int, may_expire: b
         del leader.rounds[stack]
         return False
     return may_go_on or not rounds.is_complete
+
+
+def end_unless_begun(tx: Transaction, stack: str, leader: Leader, obstacle: str, now: int) -> None:
+    """End the stack's active release if it has changed no service yet, and was cancelled or is past its timeout.
+
+    `obstacle` says why the release cannot go on.
+    """
+    release = active_release(tx, stack)
+    if release is None or any(has_mark(release, service) for service in services_of(tx, stack).values()):
+        return
+    if release.state == State.REVERTING:
+        advance(tx, stack, leader, now, may_expire=False)
+    elif _deadline_of(release) and release.meta.version != PENDING and is_past_timeout(release, now):
+        message = f"the release has not begun within {format_duration(release.options.timeout)}, because {obstacle}"
+        _fail(tx, release, ReleaseCause(Cause.DEADLINE, message))
 
 
 def is_large(release: Release) -> bool:
@@ -338,13 +354,18 @@ def _expired(view: View, release: Release, standings: Mapping[str, Standing], no
     if release.meta.version == PENDING or not is_past_timeout(release, now):
         return None
     is_teams = team_of(view, release.stack) is not None
-    timeout = 0 if release.state == State.REVERTING else release.options.timeout
-    if timeout and release.options.revert != Revert.NEVER:  # without a revert, it ends only the client's wait
+    if timeout := _deadline_of(release):
         return stalled(release, Cause.DEADLINE, timeout, standings, is_teams)
     last_progress = max([release.meta.updated_at, *(standing.active_until for standing in standings.values())])
     if release.state == State.WAITING or now < last_progress + PROGRESS_LIMIT:
         return None
     return stalled(release, Cause.NO_PROGRESS, PROGRESS_LIMIT, standings, is_teams)
+
+
+def _deadline_of(release: Release) -> int:
+    """Return after how long (ns) the release fails; 0 for never. Without a revert, a timeout ends only the client."""
+    has_deadline = release.state != State.REVERTING and release.options.revert != Revert.NEVER
+    return release.options.timeout if has_deadline else 0
 
 
 def _fail(tx: Transaction, release: Release, cause: ReleaseCause) -> None:

@@ -7,9 +7,11 @@ began. So these tasks must not be replaced.
 from dataclasses import dataclass
 from typing import Self
 
-from core.model import Node, Service
+from core.model import Node, Service, Task
 from core.words import shortened
+from manager.rules.conditions import serves
 from manager.rules.ingress_network import ingress_bindings, needs_route_address
+from manager.rules.last_servers import last_servers, may_need, servers_on
 from manager.rules.nodes import hostname_of, is_outdated
 from manager.rules.releases import services_of
 from manager.rules.tasks import is_dead
@@ -33,7 +35,7 @@ class OutdatedNodes:
 
     @classmethod
     def of(cls, view: View) -> Self:
-        nodes = list(filter(is_outdated, view.find(Node, "version", "other")))
+        nodes = _outdated_nodes(view)
         tasks = [task for node in nodes for task in view.tasks_of_node(node.id) if not is_dead(task)]
         return cls(
             names=tuple(sorted(map(hostname_of, nodes))),
@@ -61,3 +63,20 @@ class OutdatedNodes:
         """A text such as `w1, w2 must be upgraded first`."""
         names = shortened(", ".join(self.names), _LONGEST_LIST)
         return f"{names} must be upgraded first"
+
+
+def needed_on_outdated_node(view: View, task: Task) -> Task | None:
+    """Return a task on such a node that the new task may need. It could not answer, so the new task must not start.
+
+    If no other task of the new one's service works, a start is better than none, unless all its connections would fail.
+    """
+    node_ids = [node.id for node in _outdated_nodes(view)]
+    if not node_ids:
+        return None
+    has_working_task = any(serves(view, other) for other in view.tasks_of_service(task.service_id))
+    servers = servers_on(view, node_ids) if has_working_task else last_servers(view, node_ids)
+    return next((server for server in servers if may_need(view, task, server)), None)
+
+
+def _outdated_nodes(view: View) -> list[Node]:
+    return list(filter(is_outdated, view.find(Node, "version", "other")))

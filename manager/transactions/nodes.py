@@ -8,6 +8,7 @@ from core.model import ManagerStatus, Node, NodeSpec, NodeState, Reachability, R
 from manager.ca.cluster import with_removed_node
 from manager.hazards.nodes import refusals_of_removal
 from manager.hazards.quorum import refusals_of_update
+from manager.rules.nodes import hostname_of
 from manager.state.lookup import find_node
 from manager.state.store import Transaction, View
 from raft import Member
@@ -29,7 +30,8 @@ def update_node(
     """Replace the node's spec.
 
     Raise NotFound for an unknown node, OutOfSequence for an outdated `version`, and FailedPrecondition for a demotion
-    that would lose the quorum. Without `force`, also raise it if a service would lose its own quorum.
+    that would lose the quorum, or a promotion of a node of another version. Without `force`, also raise it if a service
+    would lose its own quorum.
     """
     node = tx.node(node_id)
     if node is None:
@@ -38,6 +40,12 @@ def update_node(
         raise OutOfSequence
     if not force and (hazard := next(refusals_of_update(tx, replace(node, spec=spec)), None)):
         raise FailedPrecondition(f"{hazard.message}. {hazard.refusal}")
+    is_promotion = spec.role is Role.MANAGER and node.spec.role is Role.WORKER
+    if is_promotion and node.other_version_since:
+        raise FailedPrecondition(
+            f"{hostname_of(node)} runs another version of pyswarm, so it cannot become a manager: "
+            "run `pyswarm node upgrade` first"
+        )
     role = node.role
     if spec.role is Role.WORKER and node.spec.role is Role.MANAGER:
         check_demotion(tx, node_id, members)

@@ -92,6 +92,8 @@ def upgrade(
         reboots = Reboots(ctx, client, version, reboot_delay / SECOND)
         _finish_reboots(targets, reboots, reboots_all=reboot)
     print_text(f"{'These' if len(chosen) < len(nodes) else 'All'} nodes run pyswarm {version}.")
+    if left_out := _left_outdated(nodes, chosen, version):
+        print_text(f"Still to upgrade: {', '.join(left_out)}. While such a node is up, most deployments wait for it.")
 
 
 @dataclass(frozen=True)
@@ -113,13 +115,19 @@ class _Target:
 def _check_majority(nodes: Sequence[api.Node], chosen_ids: Collection[str], version: str) -> None:
     """Raise FailedPrecondition unless most managers will have the version. Until they have, all changes wait."""
     managers = [node for node in nodes if "ManagerStatus" in node]
-    others = [node for node in managers if node["ID"] not in chosen_ids]
-    outdated = [hostname(node) for node in others if node["Description"].get("PyswarmVersion") != version]
-    if 2 * len(outdated) >= len(managers):
+    outdated = _left_outdated(managers, chosen_ids, version)
+    lacking = len(outdated) - (len(managers) - 1) // 2
+    if lacking > 0:
         raise FailedPrecondition(
-            f"most managers must be upgraded first or together with these nodes: also name {', '.join(outdated)}. "
-            "Nothing was changed."
+            "most managers must be upgraded first or together with these nodes: "
+            f"also name at least {lacking} of {', '.join(outdated)}. Nothing was changed."
         )
+
+
+def _left_outdated(nodes: Sequence[api.Node], chosen_ids: Collection[str], version: str) -> list[str]:
+    """Return the names of the nodes that will not have the version."""
+    others = [node for node in nodes if node["ID"] not in chosen_ids]
+    return sorted(hostname(node) for node in others if node["Description"].get("PyswarmVersion") != version)
 
 
 def _check(node: api.Node, host: NodeHost, version: str, packages: Sequence[bytes]) -> _Target:

@@ -68,7 +68,7 @@ def check_nothing_changes_if_a_node_cannot_take_part(machines: Machines, laptop)
     off = laptop.run("node", "upgrade")
     assert (off.exit, "cannot log in to w2" in off.stderr) == (1, True)
     minority = laptop.run("node", "upgrade", "root@m1", "root@w1")
-    assert (minority.exit, "also name m2, m3" in minority.stderr) == (1, True)
+    assert (minority.exit, "at least 1 of m2, m3" in minority.stderr) == (1, True)
     wheels = machines.all["w1"].disk / "srv/wheels"
     wheels.rename(wheels.with_name("later"))
     machines.all["w1"].run("/opt/pyswarm/bin/pip", "uninstall", "-y", "cronsim")  # as if the version needed a new one

@@ -1,17 +1,31 @@
 """A node of another version keeps its tasks and their clients, and gets nothing new."""
 
+import re
 from dataclasses import replace
 
 import pytest
 
+from core.clock import SECOND
+from core.errors import FailedPrecondition
 from core.formats import FORMAT
-from core.model import Availability, EndpointSpec, NodeState, Placement, PortConfig, TaskState
-from core.settings.releases import State
+from core.model import (
+    Availability,
+    EndpointSpec,
+    NodeState,
+    Placement,
+    PortConfig,
+    Role,
+    TaskState,
+)
+from core.settings.releases import Cause, State
 from manager.diagnosis import Code, of_service
 from manager.diagnosis.nodes import of_nodes
 from manager.dispatcher.nodes import Machine, as_upgraded, register
+from manager.releases.steps import cancel_release
 from manager.rules.releases import active_release
 from manager.state_migrations.networks import add_ingress_network
+from manager.transactions.nodes import update_node
+from tests.support.memory.releases import release_of
 from tests.support.memory.site import Site, app
 from tests.support.memory.small_cluster import SmallCluster, spec
 
@@ -63,6 +77,40 @@ def test_release_pauses_at_any_point_and_succeeds_after_the_upgrade(seconds: int
     register_with(site, node_id, FORMAT)
     assert site.finish(2).state == State.SUCCEEDED
     assert site.running_images("web") == ["web:2"] * 3
+
+
+@pytest.fixture
+def site() -> Site:
+    """Return a site whose `web` runs on an outdated node too."""
+    site = Site()
+    site.deploy(web("web:1"), app("db", "db:1"))
+    site.run(1)
+    register_with(site, site.running(site.named("web").id)[0].node_id, FORMAT - 1)
+    return site
+
+
+def test_waiting_release_ends_at_its_timeout(site: Site) -> None:
+    site.send(web("web:2"), app("db", "db:1"), timeout=100 * SECOND)
+    site.run(90)
+    assert (len(waits_of(site, "web")), waits_of(site, "db")) == (1, [])
+    site.run(20)
+    release = release_of(site, 2)
+    assert (release.state, release.cause.code) == (State.REVERTED, Cause.DEADLINE)
+    assert release.cause.message.endswith("must be upgraded first")
+
+
+def test_waiting_release_can_be_cancelled(site: Site) -> None:
+    site.send(web("web:2"), app("db", "db:1"), app("new", "new:1"))
+    site.run(5)
+    site.write(lambda tx: cancel_release(tx, "shop", "ann"))
+    site.run(2)
+    assert (release_of(site, 2).state, site.running_images("web")) == (State.REVERTED, ["web:1"] * 3)
+
+
+def test_release_that_only_adds_a_service_says_why_it_waits(site: Site) -> None:
+    site.send(web("web:1"), app("db", "db:1"), app("new", "new:1"))
+    site.run(5)
+    assert waits_of(site, "web") + waits_of(site, "db") != []
 
 
 def test_new_stack_is_released_on_the_other_nodes() -> None:
@@ -121,6 +169,34 @@ def test_crashed_task_is_replaced_and_new_replicas_start_on_the_other_nodes(clus
     run(cluster, 60)
     nodes = [task.node_id for task in cluster.running(service.id)]
     assert (len(nodes), nodes.count(OLD)) == (6, 1)
+
+
+def test_scaling_down_waits_for_the_upgrade(cluster: SmallCluster) -> None:
+    service, before = cluster.named("web"), task_ids(cluster, "web")
+    cluster.update(service.id, replace(service.spec, replicas=1))
+    run(cluster, HOUR)
+    assert (task_ids(cluster, "web"), len(waits_of(cluster, "web"))) == (before, 1)
+
+    register_with(cluster, OLD, FORMAT)
+    run(cluster, 60, without=())
+    assert (len(task_ids(cluster, "web")), waits_of(cluster, "web")) == (1, [])
+
+
+def test_node_cannot_be_promoted(cluster: SmallCluster) -> None:
+    node = cluster.node(OLD)
+    promoted = replace(node.spec, role=Role.MANAGER)
+    with pytest.raises(FailedPrecondition, match="run `pyswarm node upgrade` first"):
+        cluster.write(lambda tx: update_node(tx, OLD, node.meta.version, promoted, ()))
+
+
+def test_task_that_may_need_a_server_on_the_node_says_why_it_waits(site: Site) -> None:
+    database = site.named("db")
+    site.update(database.id, replace(database.spec, replicas=2))
+    site.settle()
+    (new,) = (task for task in site.live(database.id) if task.slot == 2)
+    site.report(new.id, TaskState.READY)
+    (wait,) = waits_of(site, "db")
+    assert re.search(r"it may need web.\d on \S+, and waits for the upgrade of that node: pyswarm node upgrade", wait)
 
 
 def test_drain_waits_for_the_upgrade(cluster: SmallCluster) -> None:

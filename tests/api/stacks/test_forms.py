@@ -2,14 +2,16 @@
 
 import os
 import subprocess
-import sys
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from pyswarm.client.compose.load import load
+from pyswarm.client.compose.services import service_body
+from pyswarm.client.deployment.desired import add_ids
 from tests.support.data.compose_forms import FORMS
-from tests.support.fakes.recording_daemon import RecordingDaemon, recording
+from tests.support.fakes.recording_daemon import recording
 
 ID = "x" * 25
 OBJECTS = """
@@ -44,18 +46,38 @@ def compose_file() -> str:
     return 'version: "3.13"\nservices:\n' + "".join(services) + OBJECTS
 
 
-def services_sent(command: list[str], daemon: RecordingDaemon, folder: Path) -> dict[str, Any]:
+def sent_by_docker(folder: Path) -> dict[str, Any]:
     """Deploy `stack.yml` in `folder`. Return the name of each service with the body that creates it."""
-    environment = {"PATH": os.environ["PATH"], "HOME": str(folder), "PYTHONPATH": ":".join(sys.path)}
-    result = subprocess.run(
-        [*command, "stack", "deploy", "--resolve-image=never", "-c", "stack.yml", "s"],
-        cwd=folder,
-        env={**environment, "DOCKER_HOST": daemon.url, "PYSWARM_HOST": daemon.url},
-        capture_output=True,
-        text=True,
-    )
-    assert result.returncode == 0, result.stderr
-    return {request.body["Name"]: request.body for request in daemon.written() if request.path == "/services/create"}
+    with recording(folder / "daemon.sock") as daemon:
+        daemon.responses = {
+            "GET /info": {"Swarm": {"ControlAvailable": True, "LocalNodeState": "active"}},
+            "GET /networks": [],
+            "GET /services": [],
+            "POST /networks/create": {"Id": ID},
+            "POST /services/create": {"ID": ID},
+        }
+        existing = {"ID": ID, "Spec": {"Name": "s_ss"}}
+        for kind in ("secrets", "configs"):
+            daemon.responses |= {f"GET /{kind}": [existing], f"GET /{kind}/s_ss": existing}
+            daemon.responses[f"POST /{kind}/{ID}/update"] = None
+        result = subprocess.run(
+            ["docker", "stack", "deploy", "--resolve-image=never", "-c", "stack.yml", "s"],
+            cwd=folder,
+            env={"PATH": os.environ["PATH"], "HOME": str(folder), "DOCKER_HOST": daemon.url},
+            capture_output=True,
+            text=True,
+        )
+        assert result.returncode == 0, result.stderr
+        return {item.body["Name"]: item.body for item in daemon.written() if item.path == "/services/create"}
+
+
+def converted(folder: Path) -> dict[str, Any]:
+    """Return the name of each service in `stack.yml` with the spec that pyswarm puts into the release."""
+    stack = load([str(folder / "stack.yml")], {"HOME": str(folder)}, name="s")
+    specs = [service_body(stack, "s", key) for key in stack.services]
+    for spec in specs:
+        add_ids(spec, lambda noun, name: ID)
+    return {spec["Name"]: spec for spec in specs}
 
 
 @pytest.fixture(scope="module")
@@ -64,24 +86,7 @@ def sent(tmp_path_factory: pytest.TempPathFactory) -> tuple[dict[str, Any], dict
     folder = tmp_path_factory.mktemp("stack")
     (folder / "stack.yml").write_text(compose_file())
     (folder / "data").write_text("data")
-    with recording(folder / "daemon.sock") as daemon:
-        daemon.responses = {
-            "GET /info": {"Swarm": {"ControlAvailable": True, "LocalNodeState": "active"}},
-            "GET /swarm": {"Spec": {}},
-            "GET /networks": [],
-            "GET /services": [],
-            "GET /tasks": [],
-            "POST /networks/create": {"Id": ID},
-            "POST /services/create": {"ID": ID},
-            "POST /configs/create": {"ID": ID},
-            "POST /pyswarm/services/check": None,
-        }
-        for kind in ("secrets", "configs"):
-            existing = {"ID": ID, "Spec": {"Name": "s_ss"}}
-            daemon.responses |= {f"GET /{kind}": [existing], f"GET /{kind}/s_ss": existing}
-            daemon.responses |= {f"POST /{kind}/{ID}/update": None, f"POST /pyswarm/{kind}/s_ss/versions": {"ID": ID}}
-        docker = services_sent(["docker"], daemon, folder)
-        return docker, services_sent([sys.executable, "-m", "pyswarm"], daemon, folder)
+    return sent_by_docker(folder), converted(folder)
 
 
 def stated(value: Any) -> Any:

@@ -182,7 +182,7 @@ async def test_backups_are_shown_and_restored_under_another_name(api: Api):
     times = {"StartedAt": at, "FinishedAt": at, "DataAt": at}
     assert shown["Backup"] == {"Target": "offsite", "Every": 0, "Running": False, "Error": ""} | times | {
         "Overdue": False,
-        "Check": {"State": "unchecked", "Running": False, "Writer": "", "Reader": ""},
+        "Check": {"State": "unchecked", "Running": True, "Writer": "w1", "Reader": ""},
     }
     assert [(item["ID"], item["Current"]) for item in shown["Snapshots"]] == [("aaaa", False), ("bbbb", True)]
     trial = await api.post(f"{VOLUMES}/{shown['ID']}/restore", {"NewName": "trial", "Node": "w2", "Snapshot": "bbbb"})

@@ -150,6 +150,7 @@ def daemon(tmp_path, monkeypatch):
             "GET /services/plain": plain_service(),
             "GET /nodes/vm": {**node, "Spec": {**node["Spec"], "Labels": {"zone": "a", "x": ""}}},
             "GET /nodes/bare": node,
+            "GET /pyswarm/volumes": [],
             "GET /nodes/" + "n" * 25: {**node, "ManagerStatus": {"Addr": "10.0.0.1:2377"}},
             "GET /swarm": {
                 "ID": "k" * 25,

@@ -155,7 +155,9 @@ async def test_pyswarm_exec_chooses_a_running_task(cluster, pyswarm, engine: Fak
     await cluster.run("web")
     (task,) = cluster.tasks.values()
     container = task.status.container.container_id
-    engine.responses = {f"/containers/{container}/exec": {"Id": "e"}, "/exec/e/json": {"Running": False, "ExitCode": 7}}
+    exec_id = "e" * 64
+    engine.responses[f"/containers/{container}/exec"] = {"Id": exec_id}
+    engine.responses[f"/exec/{exec_id}/json"] = {"Running": False, "ExitCode": 7}
     assert (await pyswarm.run("exec", "--tty", "web", "true")).exit == 7  # the fake engine sends no frames
     await cluster.run("idle", replicas=0)
     refused = await pyswarm.run("exec", "idle", "true")

@@ -18,6 +18,7 @@ from manager.control.local.base import id_for
 from manager.control.local.objects import ObjectCalls
 from manager.control.local.routing import RoutingCalls
 from manager.releases import steps, stopping, submission
+from manager.rules.outdated_nodes import OutdatedNodes
 from manager.rules.releases import active_release, services_of
 from manager.scheduler.memory import UNMEASURED
 from manager.state.store import Transaction
@@ -72,7 +73,7 @@ class ReleaseCalls(ObjectCalls, RoutingCalls):
 
         def advance(tx: Transaction) -> bool:
             release = active_release(tx, stack)
-            if release is None or steps.is_large(release):
+            if release is None or steps.is_large(release) or OutdatedNodes.of(tx).hold_up_stack(tx, stack):
                 return False
             return steps.advance(tx, stack, steps.Leader(new_id, self._routing), self._clock.now(), may_expire=False)
 

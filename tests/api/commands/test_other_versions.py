@@ -63,3 +63,24 @@ def test_command_of_the_last_release_plans_and_deploys_a_stack(released: Path, t
         wait_for("the service exists", lambda: "shop_db" in m1.pyswarm("service", "ls"))
         assert "No changes." in m1.pyswarm("stack", "plan", *flags)
         assert len(m1.client.get("/pyswarm/stacks/shop/releases")) == 1
+
+
+def test_release_changes_nothing_while_a_worker_is_old_and_ends_at_its_timeout(released: Path, tmp_path: Path) -> None:
+    file = tmp_path / "compose.yml"
+    deploy = ("stack", "deploy", "--resolve-image=never", f"-c={file}", "shop")
+    with daemons(tmp_path, m1=released, w1=released) as (m1, w1):
+        m1.init()
+        w1.join(m1, role="worker")
+        file.write_text("services: {web: {image: 'web:1', ports: ['8080:80']}}")
+        m1.pyswarm(*deploy, "--detach")
+        m1.stop()
+        m1.source = PROJECT
+        m1.start()
+        wait_for("the leader has found the old worker", lambda: "drains wait" in m1.pyswarm("status", check=False))
+
+        file.write_text("services: {web: {image: 'web:2', ports: ['8080:80']}}")
+        assert "has not begun within 2s, because w1 must be upgraded" in m1.pyswarm(
+            *deploy, "--timeout=2s", check=False
+        )
+        (service,) = m1.client.get("/services")
+        assert service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] == "web:1"

@@ -128,8 +128,8 @@ class Daemon:
     def init(self) -> None:
         self.pyswarm("init", "--advertise-addr", self.addr, "--listen-addr", self.addr)
 
-    def join(self, other: "Daemon", check: bool = True) -> str:
-        token = other.pyswarm("join-token", "-q", "manager")
+    def join(self, other: "Daemon", check: bool = True, role: str = "manager") -> str:
+        token = other.pyswarm("join-token", "-q", role)
         own = ("--advertise-addr", self.addr, "--listen-addr", self.addr)
         return self.pyswarm("join", *own, "--token", "-", other.addr, stdin=token, check=check)
 

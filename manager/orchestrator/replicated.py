@@ -16,7 +16,7 @@ from manager.rules.bindings import can_bind, has_slot_volumes, own_slots
 from manager.rules.clients import has_switched, is_switched, is_switching, pool_move_of
 from manager.rules.conditions import Condition, condition_of
 from manager.rules.logins import login_changed
-from manager.rules.nodes import must_leave, node_changed
+from manager.rules.nodes import is_lost, must_leave, node_changed
 from manager.rules.outdated_nodes import OutdatedNodes
 from manager.rules.sidecars import is_sidecar, members_of
 from manager.rules.stopped import ended_with_service
@@ -160,7 +160,9 @@ class ReplicatedOrchestrator:
         if is_switched(service) and pool_move_of(service):
             plan.missing.clear()  # the release has stopped the old tasks with pools
         if replicas and self._outdated.hold_up(service):
-            plan.surplus.clear()  # nodes of another version would go on sending clients to these tasks
+            # Nodes of another version would go on sending clients to the tasks that serve.
+            unused = (slot for slot in plan.surplus if not _may_have_clients(tx, slots[slot]))
+            plan = _Plan(plan.missing, surplus=deque(unused))
         self._plans[service_id] = plan
         return len(slots)
 
@@ -188,6 +190,11 @@ class ReplicatedOrchestrator:
                 break
         if service is None or not (plan.missing or plan.surplus):
             del self._plans[service_id]
+
+
+def _may_have_clients(view: View, tasks: Sequence[Task]) -> bool:
+    running = (task for task in tasks if task.status.state is TaskState.RUNNING)
+    return any(not is_lost(view.node(task.node_id)) for task in running)
 
 
 def _old(tasks: Sequence[Task]) -> list[Task]:

@@ -182,6 +182,16 @@ def test_scaling_down_waits_for_the_upgrade(cluster: SmallCluster) -> None:
     assert (len(task_ids(cluster, "web")), waits_of(cluster, "web")) == (1, [])
 
 
+def test_scaling_down_removes_the_slot_of_a_lost_node_at_once(cluster: SmallCluster) -> None:
+    service = cluster.named("web")
+    kept = {task.id for task in cluster.live(service.id) if task.node_id != "node-2"}
+    cluster.miss_heartbeats("node-2")
+    run(cluster, 600, without=(OLD, "node-2", "node-1"))  # the replacement does not start
+    cluster.update(service.id, replace(service.spec, replicas=2))
+    run(cluster, 60, without=(OLD, "node-2"))
+    assert task_ids(cluster, "web") == kept
+
+
 def test_node_cannot_be_promoted(cluster: SmallCluster) -> None:
     node = cluster.node(OLD)
     promoted = replace(node.spec, role=Role.MANAGER)

@@ -14,6 +14,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from core.ids import new_id
+from identity.channels import MAX_CALL_SIZE
 from identity.credentials import Credentials
 from identity.model import MANAGER_NAME
 from proto import raft_pb2 as pb
@@ -155,7 +156,7 @@ def test_S11_member_survives_random_bytes_in_a_unary_call(
 def test_S11_too_large_message_is_refused_without_being_read(
     loop: asyncio.AbstractEventLoop, target: Target, method: str, member: bool
 ) -> None:
-    large = pb.RaftMessage(append=pb.RaftMessage.Append(entries=[pb.RaftEntry(command=bytes(20 << 20))]))
+    large = pb.RaftMessage(append=pb.RaftMessage.Append(entries=[pb.RaftEntry(command=bytes(MAX_CALL_SIZE + 1))]))
     ended = None
     while ended is None:
         ended = loop.run_until_complete(target.call(method, [large.SerializeToString()], member))

@@ -15,7 +15,7 @@ from core.docker.project_files import ROOT
 from core.errors import PyswarmError
 from core.ids import is_id
 from core.logs import logger
-from core.model import Mount, MountType, Task
+from core.model import ContainerSpec, Mount, MountType, RunOptions, Task, VolumeOptions
 from core.settings.labels import SUBPATH_VOLUMES
 from worker.images.store import BlobStore
 from worker.project_files import empty_folders
@@ -36,6 +36,7 @@ Fetch = Callable[[str], AbstractAsyncContextManager[BlobStore]]
 FindUser = Callable[[], Awaitable[int]]
 
 _MAX_MANIFEST = 1 << 20
+_COVERED_VOLUMES = "/.pyswarm-volumes"
 
 log = logger("worker.docker")
 
@@ -53,6 +54,7 @@ class ProjectFiles:
     async def before_create(self, task: Task, root: Root, mounts_subpaths: bool) -> Task:
         container = task.spec.container
         mounts, labels = list(container.mounts), dict(container.labels)
+        partly_mounted: dict[str, VolumeOptions] = {}
         for number, mount in _project_mounts(task):
             with _task_errors(mount):
                 if mount.type is MountType.BIND:
@@ -65,10 +67,14 @@ class ProjectFiles:
                     await self._run(self._subpaths.reserve, task.id, number)
                     source = str(self._subpaths.source(task.id, number))
                     mounts[number] = Mount(MountType.BIND, source, mount.target, mount.read_only)
+                    partly_mounted[mount.source] = mount.volume
                     labels[VOLUME_LABEL + mount.source] = ""
                     if SUBPATH_VOLUMES in labels:
                         labels[SUBPATH_VOLUMES] += f"{mount.source},"
-        return replace(task, spec=replace(task.spec, container=replace(container, mounts=tuple(mounts), labels=labels)))
+        container = replace(container, mounts=tuple(mounts), labels=labels)
+        for name, options in partly_mounted.items():
+            container = _with_covered_volume(container, name, options)
+        return replace(task, spec=replace(task.spec, container=container))
 
     async def before_start(self, task: Task, root: Root, find_user: FindUser) -> None:
         if task.is_safe and (folders := await asyncio.to_thread(empty_folders.new_folders_of, task)):
@@ -139,6 +145,19 @@ class ProjectFiles:
             return await asyncio.shield(future)
         finally:
             await asyncio.gather(future, return_exceptions=True)
+
+
+def _with_covered_volume(container: ContainerSpec, name: str, options: VolumeOptions) -> ContainerSpec:
+    """Add a mount of the whole volume, and cover it with an empty tmpfs.
+
+    The engine counts only such a mount as a use. Without it, `docker volume prune` would delete the volume.
+    """
+    target = f"{_COVERED_VOLUMES}/{name}"
+    whole = replace(options, subpath="", no_copy=True)
+    mount = Mount(MountType.VOLUME, name, target, read_only=True, volume=whole)
+    run_options = container.run_options or RunOptions()
+    covering = replace(run_options, tmpfs=(*run_options.tmpfs, f"{target}:ro"))
+    return replace(container, mounts=(*container.mounts, mount), run_options=covering)
 
 
 def _project_mounts(task: Task) -> list[tuple[int, Mount]]:

@@ -21,16 +21,12 @@ from pyswarm.client.lookups import objects_of, services_by_name
 from pyswarm.client.progress.report import Line
 from pyswarm.client.retry import INTERVAL, across_restarts
 from pyswarm.client.texts.services import STOP_PHASES
-from pyswarm.common import api
 
 
 def stop_stack(client: Client, stack: str, names: Sequence[str], options: DeployOptions, reporter: Reporter) -> None:
     """Stop the services `names`, or all. Raise OperationFailed if their tasks do not end within the timeout."""
     services = across_restarts(lambda: services_by_name(client, stack), NOTHING_CHANGED, reporter.warn)
     check_change(client, {"Stopped": list(names or services)}, reporter.warn_once)
-    stopped = sorted(services.keys() & (names or services))
-    if with_volumes := ", ".join(name for name in stopped if _has_volume(services[name])):
-        reporter.warn(f"note: until the next start, `docker volume prune` can DELETE the volumes of {with_volumes}")
     _send(client, stack, "stop", names, reporter)
     reporter.info(f"Stopping {', '.join(names) or stack}")
     if options.wait:
@@ -56,11 +52,6 @@ def start_stack(client: Client, stack: str, names: Sequence[str], options: Deplo
         reporter.status(f"Started {', '.join(names) or stack}")
     conclude(stack, found, reporter)
     report_schedules((service for name, service in services.items() if name in started), reporter)
-
-
-def _has_volume(service: api.Service) -> bool:
-    mounts = service["Spec"]["TaskTemplate"]["ContainerSpec"].get("Mounts") or ()
-    return any(mount["Type"] == "volume" for mount in mounts)
 
 
 def _send(client: Client, stack: str, call: str, names: Sequence[str], reporter: Reporter) -> None:

@@ -118,18 +118,7 @@ class Conversion:
                 f"what tasks write to {shortened(', '.join(lost), 300)} is lost when they end, because each task gets "
                 "its own copy of a single file. To keep the changes, mount the folder; if there are none, add `:ro`"
             ] = None
-        self._warn_of_prune()
         return Copied(list(self._archives.values()), notes, list(self._warnings))
-
-    def _warn_of_prune(self) -> None:
-        """Warn of each new volume of which only parts are mounted. Older engines get these as bind mounts."""
-        placed = [(use, folder) for use, folder, _ in self._placed if folder is not None]
-        whole = {folder for use, folder in placed if not self._subpath(use, folder)}
-        for folder in sorted({folder for _, folder in placed} - whole - self._existing.keys()):
-            self._warnings[
-                f"on Docker Engine before 26, `docker volume prune` can DELETE volume {self._name(folder)} even while "
-                f"it is in use. To avoid this, mount a folder in place of {self._paths[folder]}"
-            ] = None
 
     def _name(self, folder: PurePosixPath) -> str:
         return volume_name(self._stack, self._paths[folder])

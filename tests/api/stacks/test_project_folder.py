@@ -63,13 +63,6 @@ async def test_stop_is_refused_if_it_would_delete_an_unnamed_volume(pyswarm: Pys
     assert (is_refused, len(running(cluster))) == ((True, 2) if policy == "swarm" else (False, 0))
 
 
-async def test_stop_says_whose_volumes_a_prune_could_delete(pyswarm: PyswarmCli):
-    write(db={"volumes": ["/data"]})
-    await pyswarm(*DEPLOY, "--release-policy=safe")
-    assert "prune" not in (await pyswarm("stop", "web")).stderr
-    assert "`docker volume prune` can DELETE the volumes of shop_db\n" in (await pyswarm("stop")).stderr
-
-
 async def test_start_of_a_stopped_dependency_removes_no_route(pyswarm: PyswarmCli):
     await pyswarm("stop")
     await pyswarm("service", "update", "--detach", "--route-add=db.test:80", "db")

@@ -4,6 +4,7 @@ import os
 
 import pytest
 
+from pyswarm.tools.dev.init import ENGINE_SOCKET
 from tests.support.lab.project_stacks import Project
 from tests.support.waiting import wait_for
 
@@ -74,3 +75,23 @@ def test_user_can_write_to_a_new_folder(project):
     project.service("app", "./state:/state", user="472")
     project.run("deploy")
     assert project.shell("app", "touch /state/file; stat -c '%u %a' /state") == "472 755\n"
+
+
+def test_prune_keeps_a_volume_of_which_only_a_file_is_mounted(cluster, project):
+    project.write({"state.db": ""})
+    project.service("app", "./state.db:/state.db", node="w1", read_only=True)
+    project.service("helper", node="w1", volumes_from=["app"])
+    project.deploy()
+    project.shell("app", "echo saved >/state.db")
+    for service in ("app", "helper"):
+        assert project.shell(service, "cat /state.db; find /.pyswarm-volumes -type f || true") == "saved\n"
+
+    def prune():
+        docker = ("docker", "-H", f"unix://{ENGINE_SOCKET}")
+        assert b"shop.state" not in cluster.host("w1").run(*docker, "volume", "prune", "--force").stdout
+
+    prune()
+    cluster.pyswarm("m1", "stack", "stop", "shop")
+    prune()
+    cluster.pyswarm("m1", "stack", "start", "shop")
+    assert project.shell("app", "cat /state.db") == "saved\n"

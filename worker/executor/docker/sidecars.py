@@ -44,10 +44,11 @@ def unnamed_volumes(labels: Mapping[str, str] | None) -> list[str]:
 def _inherited(new: NewContainer, main: Mapping[str, Any]) -> tuple[list[dict[str, Any]], list[str], list[str]]:
     """Return the sidecar's further items of HostConfig.Mounts and HostConfig.Binds, and the unnamed volumes in them."""
     requests = {normal_target(mount["Target"]): mount for mount in main["HostConfig"].get("Mounts") or ()}
+    covered = set(map(normal_target, main["HostConfig"].get("Tmpfs") or ()))
     mounts, binds, unnamed = [], [], []
     for found in main["Mounts"]:
         source, target = found["Source"], found["Destination"]
-        if found["Type"] not in ("volume", "bind") or not is_inherited(new, source, target):
+        if found["Type"] not in ("volume", "bind") or target in covered or not is_inherited(new, source, target):
             continue
         request = requests.get(target, {})
         is_read_only = not found["RW"] or shares(new.task, VOLUMES_READ_ONLY)

@@ -223,8 +223,7 @@ def test_empty_file_or_database_keeps_its_volume_whatever_the_client_has_later(p
     services = {"web": "./state:/state", "reader": "./state:/state:ro", "all": ".:/app:ro"}
     assert list(project.deploy(**services).values()) == ["shop.state/state"] * 2 + ["copy", "shop.state/state"]
     assert project.sent()["./state"] == ["state"]
-    (warning,) = project.result.warnings
-    assert "before 26, `docker volume prune` can DELETE volume shop.state" in warning
+    assert project.result.warnings == []
     before = project.specs
     project.write("state", text="other")
     project.deploy(**services)

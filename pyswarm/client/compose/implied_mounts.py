@@ -11,8 +11,6 @@ from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import undefined
 from pyswarm.client.compose.section import Section
 
-OF_CONTAINER = "container:"
-"""The beginning of an item of `volumes_from` that names a container. Such items are ignored."""
 _SOCKET = "/var/run/docker.sock"
 
 
@@ -35,8 +33,6 @@ def _mounts(stack: Stack, chain: tuple[str, ...]) -> Iterator[Table]:
     """Yield the mounts of the last service in `chain`. A later mount replaces an earlier one with the same target."""
     service = Section(stack.services[chain[-1]], f"services.{chain[-1]}")
     for text in service.texts("volumes_from"):
-        if text.startswith(OF_CONTAINER):
-            continue
         other, _, mode = text.partition(":")
         if other not in stack.services:
             service.fail("volumes_from", undefined(other, "services", stack.services))

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterator
 
+from core.host_addresses import ANY_IPV4
 from core.settings.network_options import ENCRYPTED, MTU, is_encrypted
 from core.settings.sidecars import NETWORK
 from pyswarm.client.compose.document import Table
@@ -20,7 +21,13 @@ MODES = (HOST_MODE, NO_NETWORK)
 """The supported values of `network_mode`. Docker's command ignores this key."""
 _BRIDGE, _OVERLAY = "bridge", "overlay"
 _BRIDGE_OPTIONS = re.compile(r"com\.docker\.network\.(bridge\.|enable_ipv6)")
-"""Without a driver, these show that the file means Compose's default, a bridge."""
+"""Only a bridge has these, whichever driver the file names."""
+HOST_BINDING = "com.docker.network.bridge.host_binding_ipv4"
+HARMLESS_BRIDGE_OPTIONS = (
+    *(f"com.docker.network.bridge.{name}" for name in ("name", "default_bridge", "trusted_host_interfaces")),
+    *(f"com.docker.network.{name}" for name in ("enable_ipv6", "container_iface_prefix")),
+)
+_ALWAYS_ON = ("com.docker.network.bridge.enable_icc", "com.docker.network.bridge.enable_ip_masquerade")
 _NODE_NETWORKS = (HOST_MODE, _BRIDGE)
 
 
@@ -74,7 +81,23 @@ def bridge_options(definition: Section) -> list[str]:
     """Return the driver options of a bridge network that an overlay network lacks."""
     driver = definition.text("driver")
     options = [option for option in definition.mapping("driver_opts") if option not in (MTU, ENCRYPTED)]
-    return [option for option in options if driver == _BRIDGE or (not driver and _BRIDGE_OPTIONS.match(option))]
+    return [option for option in options if driver == _BRIDGE or _BRIDGE_OPTIONS.match(option)]
+
+
+def is_harmless_to_ignore(options: Section, option: str) -> bool:
+    """Return whether a network without this option of a bridge lets no more traffic pass. An unknown option may."""
+    if option in _ALWAYS_ON:
+        return options.text(option).lower() in ("true", "1")
+    return option in HARMLESS_BRIDGE_OPTIONS
+
+
+def host_binding(service: Section, stack: Stack) -> str:
+    """Return the host address that the service's networks set for ports without one; empty if they set none."""
+    options = (definition_of(stack, key).section("driver_opts") for key in networks_of(service))
+    addresses = {item.host_address(HOST_BINDING) for item in options} - {"", ANY_IPV4}  # Docker's default
+    if len(addresses) > 1:
+        service.fail("ports", "its networks differ in host_binding_ipv4: write the address, like 127.0.0.1:8080:80")
+    return min(addresses, default="")
 
 
 def _subnet(config: Section, stack: Stack, name: str, network: str) -> api.Subnet:
@@ -168,7 +191,7 @@ def _further_names(stack: Stack, key: str, network: str) -> list[str]:
         alias
         for _, service in _services(stack)
         for target, alias in links_of(service)
-        if target == key and network in networks_of(service) and not is_ambiguous(stack, target, alias)
+        if target == key and network in networks_of(service)
     }
     return sorted((names | {stack.services[key].get("container_name", "")}) - {""})
 

@@ -28,9 +28,8 @@ _NESTED = frozenset(
 _MOUNT_OPTIONS = ("bind", "volume", "tmpfs", "image")
 _SELINUX = ("z", "Z")
 _PROPAGATIONS = ("private", "rprivate", "shared", "rshared", "slave", "rslave")
-_ONLY_ON_MACOS = ("cached", "consistent", "delegated")
-_RESTRICTIONS = ("ro", "rro", "readonly", "read_only", "read-only", "noexec", "nosuid", "nodev")
-"""Other unknown options of a volume are ignored with a warning. These must not be."""
+_WITHOUT_EFFECT = ("cached", "consistent", "delegated", "bind", "rbind", "copy", "volume-nocopy", "exec", "suid", "dev")
+"""Options of a volume that only macOS has, or that limit nothing. Any other may be meant to limit access."""
 _PORT_KEYS = {
     "TargetPort": "target",
     "PublishedPort": "published",
@@ -205,13 +204,17 @@ def _short_port(text: str, place: Place) -> list[Table]:
 
 
 def _volume(key: str, readings: Readings, value: Any, place: Place) -> list[Table]:
-    volume = value.without() if isinstance(value, Table) else _short_volume(key, readings, value, place)
+    volume = value.without() if isinstance(value, Table) else _short_volume(value, place)
     if volume["type"] == "bind" and "bind" in volume and "create_host_path" not in volume["bind"]:
         volume.put(SHORT_FORM, volume.get(SHORT_FORM, not readings.like_docker))
+    if "labels" in volume.get("volume", ()):
+        volume["volume"] = _normalized(volume["volume"], _DEFINITION, "volume")
     for kind in [kind for kind in _MOUNT_OPTIONS if kind in volume and kind != volume["type"]]:
         # The engine labels named volumes for SELinux by itself. `docker stack` refuses other options.
         if volume[kind].keys() <= {"selinux"}:
             del volume[kind]
+        elif "subpath" in volume[kind]:
+            raise InvalidArgument("only the type volume has a subpath here: add the path to `source`")
         elif not readings.like_docker:
             del volume[kind]
             readings.warnings.append(
@@ -220,7 +223,7 @@ def _volume(key: str, readings: Readings, value: Any, place: Place) -> list[Tabl
     return [volume]
 
 
-def _short_volume(key: str, readings: Readings, text: str, place: Place) -> Table:
+def _short_volume(text: str, place: Place) -> Table:
     """A source that begins with `.`, `/` or `~` is a path."""
     parts = text.split(":")
     if not all(parts) or len(parts) > 3:
@@ -240,11 +243,9 @@ def _short_volume(key: str, readings: Readings, text: str, place: Place) -> Tabl
         elif option in (*_PROPAGATIONS, *_SELINUX):
             volume.put("bind", volume.get("bind", Table(place)))
             volume["bind"].put("selinux" if option in _SELINUX else "propagation", option)
-        elif option.strip().lower() in _RESTRICTIONS:
-            raise InvalidArgument(f"invalid option {option!r} in {text!r}: the only option that limits access is ro")
-        elif option not in _ONLY_ON_MACOS:
-            reason = "services support only ro, rw, nocopy, z, Z and the propagation modes: remove it"
-            readings.warnings.append(KeyWarning(place, key, f"the option {option} is ignored, because {reason}"))
+        elif option not in _WITHOUT_EFFECT:
+            valid = "write only ro, rw, nocopy, z, Z or a propagation mode"
+            raise InvalidArgument(f"invalid option {option!r} in {text!r}: {valid}")
     return volume
 
 

@@ -22,6 +22,8 @@ _PLAIN_TMPFS_OPTION = re.compile(r"|rw|noexec|nosuid|nodev|mode=[0-7]+|size=(?i:
 """Engines always set `rw`, `noexec`, `nosuid` and `nodev`."""
 _PULL_POLICIES = {"daily": "every_1d", "weekly": "every_1w", "missing": "", "if_not_present": "", "build": ""}
 _UNLIMITED = -1
+_DISPENSABLE = ("devices", "device_cgroup_rules", "gpus", "platform", "pull_policy", "domainname", "cpuset")
+"""Like numbers and sizes, these do not isolate a task."""
 
 
 class Converted(NamedTuple):
@@ -33,7 +35,7 @@ def run_options(service: Section, stack: Stack) -> Converted:
     """Return the options that the service sets. Raises StackError for an invalid value.
 
     `docker stack` accepts any value, because it ignores these keys. So in a file that is written for it, an invalid
-    value is left out with a warning.
+    value is left out with a warning, unless the option may isolate the task.
     """
     found = Converted({}, [])
     for option in OPTIONS:
@@ -47,7 +49,8 @@ def run_options(service: Section, stack: Stack) -> Converted:
             except InvalidArgument as error:
                 key = _key_in_file(service, option)
                 place = service.table.place_of(key)
-                if not stack.sources[place.file].readings.like_docker:
+                is_dispensable = option.name in _DISPENSABLE or option.kind in (Kind.NUMBER, Kind.SIZE)
+                if not (is_dispensable and stack.sources[place.file].readings.like_docker):
                     service.fail(key, error.message)
                 found.warnings.append(service.warning(key, f"a value is ignored: {error.message}\n"))
         if items:

@@ -11,7 +11,7 @@ from pyswarm.client.compose.families import family_labels
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.mounts import mounts
 from pyswarm.client.compose.names import labelled, object_name, scoped, service_name, undefined
-from pyswarm.client.compose.networks import attachments, is_on_host_network
+from pyswarm.client.compose.networks import attachments, host_binding, is_on_host_network
 from pyswarm.client.compose.routes import labels_with_routes
 from pyswarm.client.compose.run_options import NO_NEW_PRIVILEGES, run_options
 from pyswarm.client.compose.section import Section
@@ -59,7 +59,7 @@ def service_body(stack: Stack, name: str, key: str) -> api.ServiceSpec:
         UpdateConfig=_update_config(deploy, "update_config"),
         RollbackConfig=_update_config(deploy, "rollback_config"),
         DependsOn=dependencies(service, stack.services, name),
-        EndpointSpec=_endpoint(service, deploy, has_ports=not is_on_host_network(service, stack)),
+        EndpointSpec=_endpoint(service, stack),
     )
 
 
@@ -306,7 +306,7 @@ def _update_config(deploy: Section, key: str) -> api.UpdateConfig | None:
     }
 
 
-def _endpoint(service: Section, deploy: Section, has_ports: bool) -> api.EndpointSpec:
+def _endpoint(service: Section, stack: Stack) -> api.EndpointSpec:
     ports: list[api.Port] = [
         omit_zero(
             Name=port.text("name"),
@@ -314,10 +314,10 @@ def _endpoint(service: Section, deploy: Section, has_ports: bool) -> api.Endpoin
             TargetPort=port.whole("target"),
             PublishedPort=port.whole("published"),
             PublishMode=port.text("mode"),
-            HostIP=port.host_address("host_ip"),
+            HostIP=port.host_address("host_ip") or host_binding(service, stack),
         )
         for port in service.sections("ports")
-        if has_ports
+        if not is_on_host_network(service, stack)
     ]
     ports.sort(key=lambda port: port.get("PublishedPort", 0))
-    return omit_zero(Mode=deploy.text("endpoint_mode").lower(), Ports=ports)
+    return omit_zero(Mode=service.section("deploy").text("endpoint_mode").lower(), Ports=ports)

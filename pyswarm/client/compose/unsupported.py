@@ -1,22 +1,29 @@
-"""Finds unsupported keys in a stack. docs/reference/compose.md is generated from the tables in this module."""
+"""Finds unsupported keys in a stack. docs/reference/compose.md is generated from the tables in this module.
+
+A key is ignored only if that can neither widen access nor hide data. Otherwise it is refused.
+"""
 
 from collections.abc import Iterator, Sequence
-from functools import partial
 
+from core.host_addresses import is_wildcard
 from core.settings.volumes import own_labels
 from pyswarm.client.compose.differences import differences
-from pyswarm.client.compose.document import KeyWarning, StackError, Table
+from pyswarm.client.compose.document import StackError, Table
 from pyswarm.client.compose.families import endless_retries, mistaken_keys
 from pyswarm.client.compose.fixed_addresses import ignored_addresses, subnets_in_use
-from pyswarm.client.compose.implied_mounts import OF_CONTAINER, is_main_of
+from pyswarm.client.compose.implied_mounts import is_main_of
 from pyswarm.client.compose.load import SECTIONS, Stack
 from pyswarm.client.compose.names import is_external
 from pyswarm.client.compose.networks import (
+    DEFAULT_NETWORK,
+    HOST_BINDING,
+    HOST_MODE,
     MODES,
     bridge_options,
     definition_of,
     demanded_protections,
     is_ambiguous,
+    is_harmless_to_ignore,
     is_on_host_network,
     links_of,
     networks_of,
@@ -53,17 +60,22 @@ REFUSED = {
     "pre_start": "run the command as a service, and wait for it with `depends_on`",
     "provider": "only containers run in a cluster",
 }
+_DEFAULT_BRIDGE = ("bridge", "default")
+"""The values of `network_mode` that stand for Docker's default bridge."""
 
 
 def check(stack: Stack) -> Iterator[str]:
-    """Yield warnings for keys that do less than with Compose. Raise StackError if a service has a key of `REFUSED`."""
+    """Yield warnings for keys that do less than with Compose. Raise StackError for those that must not be ignored."""
     for name, service in stack.services.items():
         for key in service:
             if key in REFUSED:
                 raise StackError(service.places[key], f"services.{name}.{key}", f"not possible here: {REFUSED[key]}")
         yield from _ignored_values(service, f"services.{name}", stack)
         yield from run_options(Section(service, f"services.{name}"), stack).warnings
-        yield from (_ignored(*mistake) for mistake in mistaken_route_keys(Section(service, f"services.{name}")))
+        for parent, key, reason in mistaken_route_keys(Section(service, f"services.{name}")):
+            if service.get("ports"):
+                parent.fail(key, f"{reason}. Correct or delete it: without the route, only `ports` would serve")
+            yield _ignored(parent, key, reason)
         for family in FAMILIES:
             yield from (_ignored(*mistake) for mistake in mistaken_keys(Section(service, f"services.{name}"), family))
         yield from _ignored_sharing(Section(service, f"services.{name}"), stack, name)
@@ -72,9 +84,7 @@ def check(stack: Stack) -> Iterator[str]:
         yield from _ignored_in_sidecar(Section(service, f"services.{name}"), stack, name)
         yield from _ignored_network_keys(Section(service, f"services.{name}"), stack, name)
     for definition in (definition_of(stack, key) for key in stack.networks):
-        for option in bridge_options(definition):
-            reason = "a bridge network becomes an overlay network: remove the option"
-            yield _ignored(definition.section("driver_opts"), option, reason)
+        yield from _ignored_bridge_options(definition)
         ipam = definition.section("ipam")
         if "enable_ipv6" not in definition and len(subnets_in_use(definition)) < len(ipam.texts("config")):
             yield ipam.warning("", "the IPv6 subnet is ignored: add `enable_ipv6: true` to the network")
@@ -82,6 +92,16 @@ def check(stack: Stack) -> Iterator[str]:
         for name, table in getattr(stack, section).items():
             yield from _ignored_in(section, Section(table, f"{section}.{name}"))
     yield from differences(stack)
+
+
+def _ignored_bridge_options(definition: Section) -> Iterator[str]:
+    options = definition.section("driver_opts")
+    for option in bridge_options(definition):
+        if is_harmless_to_ignore(options, option):
+            yield _ignored(options, option, "a bridge network becomes an overlay network: remove the option")
+        elif option != HOST_BINDING:
+            advice = "remove it, and limit traffic with separate networks or `internal: true`"
+            options.fail(option, f"a bridge network becomes an overlay network, which lacks this option: {advice}")
 
 
 def _ignored_in(section: str, definition: Section) -> Iterator[str]:
@@ -119,30 +139,56 @@ def _ignored_in_sidecar(service: Section, stack: Stack, name: str) -> Iterator[s
     other = Section(stack.services[main], f"services.{main}")
     if stated_replicas(service) not in (None, stated_replicas(other) or 1):
         section, key = (deploy, "replicas") if "replicas" in deploy else (service, "scale")
-        yield _ignored(section, key, f"a sidecar has one task for each task of {main}")
+        reason = f"a sidecar has one task for each task of {main}"
+        if stated_replicas(service) == 0:
+            section.fail(key, f"{reason}: to keep it from running, give it `profiles`")
+        yield _ignored(section, key, reason)
     for key in ("update_config", "rollback_config"):
         if key in deploy and deploy.table[key] != other.section("deploy").table.get(key):
             yield _ignored(deploy, key, f"a sidecar is replaced together with {main}, by that service's settings")
     if "networks" in service and shares_network(stack, name):
-        yield _ignored(service, "networks", f"the service shares the network of {main}")
+        reason = f"the service shares the network of {main}"
+        if set(networks_of(service)) != set(networks_of(other)):
+            service.fail("networks", f"{reason}, whose networks differ: move this key to {main}, or remove it")
+        yield _ignored(service, "networks", reason)
 
 
 def _ignored_network_keys(service: Section, stack: Stack, name: str) -> Iterator[str]:
     mode = service.text("network_mode")
     if mode and mode not in MODES and not namespace_owner(service, "network_mode", stack.services):
         reason = f"containers may be on different nodes; the supported values are {', '.join(MODES)} and service:NAME"
+        if mode not in _DEFAULT_BRIDGE:
+            service.fail("network_mode", f"{reason}: write one of them, or use `networks`")
+        if "networks" not in service and _has_others_in_default_network(stack):
+            service.fail(
+                "network_mode", "the service would join the network `default`: remove this key, or use `networks`"
+            )
         yield _ignored(service, "network_mode", reason)
     if "ports" in service and is_on_host_network(service, stack):
         reason = "the service uses the nodes' own network, on which all its ports are open: remove the key"
+        for port in service.sections("ports"):
+            if not is_wildcard(port.host_address("host_ip")):
+                port.fail("", f"{reason}, and let the program listen on this address")
         yield _ignored(service, "ports", reason)
     if "networks" in service and mode in MODES:
-        yield _ignored(service, "networks", f"the service has `network_mode: {mode}`: remove one of the keys")
+        reason = f"the service has `network_mode: {mode}`: remove one of the keys"
+        if mode == HOST_MODE:
+            service.fail("networks", reason)
+        yield _ignored(service, "networks", reason)
     for network in networks_of(service):
         for key, reason in ignored_addresses(service, network, definition_of(stack, network)):
             yield _ignored(service.section("networks").section(network), key, reason)
     for target, alias in links_of(service):
         if is_ambiguous(stack, target, alias):
-            yield _ignored(service, "links", f"{alias} also stands for another service: use the name {target}")
+            service.fail("links", f"{alias} also stands for another service: use the name {target}")
+
+
+def _has_others_in_default_network(stack: Stack) -> bool:
+    """Return whether the network `default` has members that Compose would keep apart from Docker's default bridge."""
+    services = (Section(table, "") for key, table in stack.services.items() if not shares_network(stack, key))
+    others = (service for service in services if service.text("network_mode") not in _DEFAULT_BRIDGE)
+    is_shared = is_external(definition_of(stack, DEFAULT_NETWORK))
+    return is_shared or any(DEFAULT_NETWORK in networks_of(service) for service in others)
 
 
 def _ignored_sharing(service: Section, stack: Stack, name: str) -> Iterator[str]:
@@ -150,24 +196,36 @@ def _ignored_sharing(service: Section, stack: Stack, name: str) -> Iterator[str]
     for option in ignored_namespaces(service):
         if option.name not in NAMESPACE_KEYS:
             reason = f"tasks do not share this namespace; write {option.example}, or remove the key"
+            if option.name == "userns_mode":
+                service.fail(option.name, "tasks have no user namespace of their own: remove the key, and set `user`")
             yield _ignored(service, option.name, reason)
         elif not namespace_owner(service, option.name, stack.services):
             reason = f"other containers may be on other nodes; write service:NAME or {option.example}"
             yield _ignored(service, option.name, reason)
-    warning = partial(service.warning, "volumes_from")
     for text in service.texts("volumes_from"):
-        if text.startswith(OF_CONTAINER):
-            yield warning(f"{text!r} is ignored, because that container may be on another node: name its volumes\n")
-        elif not is_main_of(stack, name, text.partition(":")[0]):
-            yield warning(f"shares only the named volumes and paths in the `volumes` of {text.partition(':')[0]}\n")
+        other = text.partition(":")[0]
+        if text.startswith("container:"):
+            service.fail("volumes_from", f"{text} may be on another node: name its volumes in `volumes`")
+        if other in stack.services and not is_main_of(stack, name, other):
+            if not _names_its_volumes(stack.services[other]):
+                service.fail("volumes_from", f"unnamed volumes cannot be shared here: name all volumes of {other}")
+            yield service.warning(
+                "volumes_from", f"shares only the named volumes and paths in the `volumes` of {other}\n"
+            )
+
+
+def _names_its_volumes(service: Table) -> bool:
+    """Return whether the service has mounts, and no unnamed volume. Without any, it has only those of its image."""
+    mounts = service.get("volumes") or ()
+    has_unnamed = any(mount["type"] == "volume" and not mount.get("source") for mount in mounts)
+    return bool(mounts or service.get("volumes_from")) and not has_unnamed
 
 
 def _ignored_values(service: Table, path: str, stack: Stack) -> Iterator[str]:
-    for owner in (Section(service, path), Section(service, path).section("deploy")):
-        labels = owner.section("labels")
+    whole = Section(service, path)
+    for owner in (whole, whole.section("deploy"), *_descendants(whole, ["volumes", "volume"])):
         for key in own_labels(owner.mapping("labels")):
-            text = f"{key} has no effect here: move it to the labels of the volume in the section `volumes`\n"
-            yield KeyWarning(labels.table.place_of(key), labels.path, text)
+            owner.section("labels").fail(key, "it has no effect here: move it to the volume in the section `volumes`")
     for volume in Section(service, path).sections("volumes"):
         bind, settings = volume.section("bind"), volume.section("volume")
         if bind.text("recursive") == "writable":

@@ -16,7 +16,7 @@ from pyswarm.client.compose.families import lost_settings, mistaken_keys
 from pyswarm.client.compose.implied_mounts import with_implied_mounts
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import is_external, object_name, service_name
-from pyswarm.client.compose.networks import is_on_host_network, network_bodies
+from pyswarm.client.compose.networks import host_binding, is_on_host_network, network_bodies
 from pyswarm.client.compose.objects import file_bodies
 from pyswarm.client.compose.repeats import once_each
 from pyswarm.client.compose.routes import KEY as ROUTES_KEY
@@ -372,7 +372,10 @@ def _check_ports(stack: Stack, name: str, prune: bool, existing: Sequence[api.Se
         section = Section(table, f"services.{service}")
         ports = [] if is_on_host_network(section, stack) else list(section.sections("ports"))
         numbered = [
-            (port, (port.text("protocol").lower(), number, port.host_address("host_ip")))
+            (
+                port,
+                (port.text("protocol").lower(), number, port.host_address("host_ip") or host_binding(section, stack)),
+            )
             for port in ports
             if (number := port.whole("published"))
         ]

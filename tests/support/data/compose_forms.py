@@ -28,7 +28,6 @@ volumes: [".:/b"]
 volumes: ["~:/b"]
 volumes: ["vv:/b:nocopy"]
 volumes: ["vv:/b:volume-nocopy"]
-volumes: ["vv:/b:whatever"]
 volumes: ["vv:b"]
 volumes: ["${HOME}/x:/b"]
 volumes: [{type: bind, source: /a, target: /b, consistency: cached}]
@@ -137,7 +136,6 @@ secrets: [ss]
 secrets: [{source: ss, target: /a/b, mode: 256}]
 secrets: []
 configs: [{source: ss, uid: '5'}]
-network_mode: bridge
 privileged: true
 depends_on: []
 expose: [80]
@@ -156,7 +154,6 @@ pid: host
 ipc: host
 links: [s1]
 mac_address: x
-security_opt: [a]
 devices: ["/a:/b"]
 shm_size: 64m
 cgroupns_mode: host

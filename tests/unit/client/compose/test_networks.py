@@ -44,12 +44,9 @@ def test_container_name_and_links_are_aliases():
     assert not warnings
 
 
-def test_link_whose_alias_has_two_meanings_is_ignored_with_a_warning():
-    _, attached, warnings = convert(
-        "a: {image: x}, b: {image: x}, c: {image: x, links: ['a:db']}, d: {image: x, links: ['b:db', 'b:a']}"
-    )
-    assert (attached["a"][0]["Aliases"], attached["b"][0]["Aliases"]) == (["a"], ["b"])
-    assert warnings.count("also stands for another service") == 3
+def test_link_whose_alias_has_two_meanings_is_refused():
+    with pytest.raises(StackError, match=r"services\.c\.links: db also stands for another service: use the name a"):
+        convert("a: {image: x}, b: {image: x}, c: {image: x, links: ['a:db']}, d: {image: x, links: ['b:db']}")
 
 
 def test_service_without_network_is_alone_in_an_internal_network():

@@ -155,21 +155,21 @@ def test_mistakes_are_refused(keys: str, error: str):
 
 
 def test_invalid_value_in_a_file_for_docker_stack_is_ignored_with_a_warning():
-    stack = load(["-"], {}, "version: '3.8'\nservices: {web: {image: x, security_opt: [a, 'label:disable']}}")
+    stack = load(["-"], {}, "version: '3.8'\nservices: {web: {image: x, device_cgroup_rules: [a, 'c 1:3 r']}}")
     container = service_body(stack, "s", "web")["TaskTemplate"]["ContainerSpec"]
-    assert container["RunOptions"] == {"SecurityOpt": ["label=disable"]}
-    assert "services.web.security_opt: a value is ignored: invalid value 'a'" in "".join(check(stack))
+    assert container["RunOptions"] == {"DeviceCgroupRules": ["c 1:3 r"]}
+    assert "services.web.device_cgroup_rules: a value is ignored: invalid value 'a'" in "".join(check(stack))
 
 
-@pytest.mark.parametrize("keys", ["pid: 'container:db'", "ipc: 'container:a'", "userns_mode: keep-id"])
+@pytest.mark.parametrize("keys", ["pid: 'container:db'", "ipc: 'container:a'"])
 def test_namespace_of_another_container_is_ignored_with_a_warning(keys: str):
     assert "RunOptions" not in body_of(keys)["TaskTemplate"]["ContainerSpec"]
     assert f"services.web.{keys.partition(':')[0]}: ignored, because" in "".join(check(stack_of(keys)))
 
 
 def test_volumes_from_and_use_api_socket_become_mounts():
-    others = "a: {image: x, volumes_from: [b]}, b: {image: x, volumes: ['data:/data', '/b:/b', /unnamed]}"
-    keys = "volumes_from: ['a:ro', 'container:c'], volumes: ['/own:/b'], use_api_socket: true"
+    others = "a: {image: x, volumes_from: [b]}, b: {image: x, volumes: ['data:/data', '/b:/b']}"
+    keys = "volumes_from: ['a:ro'], volumes: ['/own:/b'], use_api_socket: true"
     mounts = body_of(keys, others)["TaskTemplate"]["ContainerSpec"]["Mounts"]
     assert [(mount["Source"], mount["Target"], "ReadOnly" in mount) for mount in mounts] == [
         ("s_data", "/data", True),
@@ -177,7 +177,6 @@ def test_volumes_from_and_use_api_socket_become_mounts():
         ("/var/run/docker.sock", "/var/run/docker.sock", False),
     ]
     warnings = "".join(check(stack_of(keys, others)))
-    assert "'container:c' is ignored" in warnings
     assert "services.web.volumes_from: shares only" in warnings
 
 

@@ -84,8 +84,7 @@ def test_ports_are_ignored_on_an_external_network_named_host():
         ("mac_address: x", "", ":1: services.web.mac_address: ignored, because"),
         ("networks: {default: {priority: 5}}", "", ":1: services.web.networks.default.priority: ignored, because"),
         ("networks: {default: {gw_priority: 5}}", "", "services.web.networks.default.gw_priority: ignored"),
-        ("networks: [default], network_mode: host", "", "services.web.networks: ignored"),
-        ("volumes: ['/a:/a:rslave,fast']", "", "services.web.volumes: the option fast is ignored"),
+        ("networks: [default], network_mode: none", "", "services.web.networks: ignored"),
         ("volumes: [{type: bind, source: /a, target: /a, bind: {recursive: writable}}]", "", "recursive: ignored"),
         (
             "volumes: [{type: volume, target: /a, read_only: true, volume: {nocopy: true}}]",

@@ -5,7 +5,6 @@ import pytest
 from pyswarm.client.compose.document import StackError
 from pyswarm.client.compose.load import load
 from pyswarm.client.compose.services import service_body
-from pyswarm.client.compose.unsupported import check
 from pyswarm.client.deployment.prerequisites import in_order
 
 DATABASE = """services:
@@ -45,14 +44,6 @@ def test_backup_takes_a_cron_schedule_without_quotes():
 def test_setting_of_an_external_volume_is_refused_with_the_command_that_sets_it():
     with pytest.raises(StackError, match="use `pyswarm volume update`"):
         bodies(f"{DATABASE}    external: true\n    labels: {{pyswarm.volume.standby: 5m}}")
-
-
-@pytest.mark.parametrize(
-    "keys", ["labels: [pyswarm.volume.standby=5m]", "deploy: {labels: [pyswarm.volume.standby=5m]}"]
-)
-def test_setting_on_a_service_causes_a_warning(keys):
-    (warning,) = check(load(["-"], {}, f"services:\n  db: {{image: x, {keys}}}"))
-    assert "labels: pyswarm.volume.standby has no effect here" in warning
 
 
 def test_name_keeps_its_template():

@@ -145,6 +145,8 @@ class Code(StrEnum):
     """A route's certificate is missing, lacks its intermediate, expires or cannot be renewed."""
     ROUTE_USERS = "route-users"
     """A route accepts no one, because the secret with its password is missing or invalid."""
+    OPEN_PORT = "open-port"
+    """A published port without a host address leads around a route's `password` or `allow`."""
     MAINTENANCE = "maintenance"
     """A route shows the maintenance page."""
     OUTLIER = "outlier"

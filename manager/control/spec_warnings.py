@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 
 from core.host_addresses import is_loopback, is_wildcard
-from core.model import Protocol, PublishMode, Service, ServiceSpec
+from core.model import PublishMode, Service, ServiceSpec
 from core.settings.service import settings_of
 from manager.rules.tasks import counts_as_running, replaces_tasks
 from manager.state.store import View
@@ -28,19 +28,6 @@ def address_warnings(view: View, spec: ServiceSpec) -> Iterator[str]:
                 f"tasks of {spec.name} fail on nodes without the address {address}: add a placement constraint, or "
                 "publish the port in mode ingress"
             )
-
-
-def bypass_warnings(spec: ServiceSpec) -> Iterator[str]:
-    """Yield a warning for each port that is published to other hosts, although its route has `allow` or `password`."""
-    limited = {route.port: route for route in settings_of(spec).routes if route.allow or route.password}
-    ports = (port for port in (spec.endpoint.ports if spec.endpoint else ()) if port.protocol is Protocol.TCP)
-    for target in sorted(limited.keys() & {port.target_port for port in ports if not is_loopback(port.host_ip)}):
-        route = limited[target]
-        key = "allow" if route.allow else "password"
-        yield (
-            f"{spec.name} publishes its port {target}, where `{key}` of the route {route.key} does not "
-            "apply, so any client can connect: stop publishing the port, which the route does not need"
-        )
 
 
 def protocol_warnings(view: View, spec: ServiceSpec, before: Service | None) -> Iterator[str]:

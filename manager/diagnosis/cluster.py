@@ -15,6 +15,7 @@ from manager.finding import CLUSTER, Code, Finding, Severity, Subject, SubjectKi
 from manager.images.findings import of_images
 from manager.notifications.notifiers import of_notifiers
 from manager.routing.certificates.findings import of_gateway
+from manager.routing.exposure import of_open_ports
 from manager.state.store import View
 from manager.storage.paths.advice import of_paths
 from manager.storage.targets import of_targets
@@ -75,7 +76,8 @@ def completed(
     service: Service, own: Iterable[Finding], routes: RouteCheck, autoscaling: Sequence[AutoscaleStatus], now: int
 ) -> list[Finding]:
     """Return the findings of a service's status, and those that need what only the leader knows."""
-    return about(subject_of(service), [*own, *routes.of_service(service), *of_autoscaler(service, autoscaling, now)])
+    of_routes = (*routes.of_service(service), *of_open_ports(service.spec))
+    return about(subject_of(service), [*own, *of_routes, *of_autoscaler(service, autoscaling, now)])
 
 
 def merged(findings: Iterable[Finding]) -> Sequence[Finding]:

@@ -11,6 +11,7 @@ from core.model.routes import Route
 from core.settings.routes import MAX_CLUSTER_ROUTES, route_fields, routes_of, with_routes
 from core.settings.service import settings_of
 from manager.routing.certificates.secret_checks import check_own_certificates, uses_of
+from manager.routing.exposure import check_open_ports
 from manager.routing.pages import check_pages
 from manager.routing.passwords import password_lines
 from manager.routing.ports import check_new_ports
@@ -64,6 +65,7 @@ def _check_without_pages(view: View, changes: Sequence[SpecChange], now: int, wi
             check_router_can_run(view, hides_names=team_of(view, changes[0].spec.name) is not None)
         for spec, former in changes:
             check_new_ports(view, spec, former)
+            check_open_ports(spec, former)  # not for a release's steps, so that nothing stops a revert
 
 
 def check_stack_routes(
@@ -98,6 +100,7 @@ def check_stack_routes(
             spec = with_route_ports(wanted, former)
         except InvalidArgument as error:
             raise ServiceRefused(wanted.name, error.message) from None
+        check_open_ports(spec)  # also those that the service has already
         if service:
             tx.delete(Service, service.id)  # also releases its published ports
         tx.create(Service(ids(), spec=spec))

@@ -7,8 +7,8 @@ from pyswarm.common import api
 
 ERROR, WARNING, PROGRESS, NOTE = "error", "warning", "progress", "note"
 VOLUME = "volume"
-ADVISORIES = ("killed", "out-of-memory", "hidden-files")
-"""The kinds of warnings that a command prints at its end, and that never explain a failure."""
+ADVISORIES = ("killed", "out-of-memory", "hidden-files", "open-port")
+"""The kinds of findings that a command prints at its end, and that never explain a failure."""
 RISKS = "/pyswarm/risks"
 _INDENT = "    "
 _LONGEST_NAMES = 40

@@ -1,6 +1,7 @@
 """Routes in the commands for services and stacks."""
 
 import json
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -10,6 +11,7 @@ from core.model import Secret
 from core.settings.route_responses import MAX_PAGE
 from core.settings.routes import valid_routes
 from manager.routing.passwords import password_lines
+from manager.state.store import Transaction
 from tests.support.commands.docker_cli import DockerCli, Result
 from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.data.passwords import BCRYPT, SHA_256, TWO
@@ -201,19 +203,60 @@ async def test_change_of_only_a_routes_protocol_gets_a_warning(pyswarm: PyswarmC
     assert "protocol" not in (await pyswarm("service", "update", "--detach", *with_new_tasks, "web")).stderr
 
 
-async def test_published_port_that_bypasses_allow_gets_a_warning(pyswarm: PyswarmCli, cluster: MemoryCluster) -> None:
-    routes = ("--route=host=a.test,port=80,allow=10.0.0.0/8", "--route=b.test:81")
-    ports = ("-p=8001:81", "-p=8002:80/udp", "-p=127.0.0.1:8003:80")
-    assert "allow" not in (await pyswarm(*CREATE, "--name=web", *routes, *ports, "nginx")).stderr
-    updated = await pyswarm("service", "update", "--detach", "--publish-add=8000:80", "web")
-    assert "WARNING: web publishes its port 80, where `allow` of the route a.test/ does not apply" in updated.stderr
-    assert (await pyswarm("route", "ls")).lines[1].endswith(" 10.0.0.0/8")
-
-
-async def test_published_port_that_bypasses_a_password_is_reported(pyswarm: PyswarmCli, cluster: MemoryCluster) -> None:
+@pytest.mark.parametrize(("key", "value"), [("allow", "10.0.0.0/8"), ("password", "users")])
+async def test_port_around_a_routes_protection_needs_an_address(
+    pyswarm: PyswarmCli, docker: DockerCli, cluster: MemoryCluster, key: str, value: str
+) -> None:
     await pyswarm("secret", "create", "users", "-", stdin=f"ana:{BCRYPT}")
-    created = await pyswarm(*CREATE, "--name=web", "--route=host=a.test,password=users", "-p=8000:80", "nginx")
-    assert "web publishes its port 80, where `password` of the route a.test/ does not apply" in created.stderr
+    route = f"host=a.test,port=80,{key}={value}"
+    harmless = ("-p=8001:81", "-p=8002:80/udp", "-p=127.0.0.1:8003:80", "-p=0.0.0.0:8004:80")
+    created = await pyswarm(*CREATE, "--name=web", f"--route={route}", "--route=b.test:81", *harmless, "nginx")
+    assert key not in created.stderr
+    update = ("service", "update", "--detach", "web")
+    index = cluster.store.index
+    for refused in (
+        await pyswarm.run(*CREATE, "--name=new", f"--route=host=c.test,{key}={value}", "-p=8000:80", "nginx"),
+        await pyswarm.run(*update, "--publish-add=80"),
+        await pyswarm.run(*update, f"--route-add=host=b.test,port=81,{key}={value}"),
+        await docker.run(*update, "--publish-add=published=8000,target=80,mode=host"),
+    ):
+        assert (refused.exit, cluster.store.index) == (1, index)
+        assert f"lets any client around `{key}` of the route" in refused.stderr
+
+
+def protected_web(*ports: str, allow: bool = True) -> str:
+    route = {"host": "a.test", "port": 80, **({"allow": ["10.0.0.0/8"]} if allow else {})}
+    return json.dumps({"services": {"web": {"image": "nginx", "ports": ports, "x-routes": [route]}}})
+
+
+async def test_port_that_is_open_already_blocks_only_deployments(pyswarm: PyswarmCli, cluster: MemoryCluster) -> None:
+    deploy = ("stack", "deploy", "-d", "--resolve-image=never", "-c-", "shop")
+    await pyswarm(*deploy, stdin=protected_web("8000:80", allow=False))
+    await protect_unchecked(cluster, "shop_web")
+
+    assert "lets any client around `allow`" in (await pyswarm.run("service", "explain", "shop_web")).stdout
+    await pyswarm("service", "scale", "--detach", "shop_web=2")
+    await pyswarm("service", "rollback", "--detach", "shop_web")
+    await pyswarm("stack", "restart", "--detach", "shop")
+    refused = await pyswarm.run(*deploy, stdin=protected_web("8000:80"))
+    assert refused.exit == 1
+    assert "services.web.x-routes: publishing port 80 lets any client around `allow`" in refused.stderr
+
+    await pyswarm(*deploy, stdin=protected_web("127.0.0.1:8000:80"))
+    assert "lets any client" not in (await pyswarm.run("service", "explain", "shop_web")).stdout
+    reopening = await pyswarm.run("service", "rollback", "--detach", "shop_web")
+    assert "give it an address, like 127.0.0.1:8000:80" in reopening.stderr
+
+
+async def protect_unchecked(cluster: MemoryCluster, name: str) -> None:
+    """Add `allow` to the service's route, as an earlier version has accepted it."""
+
+    def protect(tx: Transaction) -> None:
+        service = tx.service_by_name(name)
+        labels = service.spec.labels | {"pyswarm.route.1.allow": "10.0.0.0/8"}
+        tx.update(replace(service, spec=replace(service.spec, labels=labels)))
+
+    await cluster.replicator.update(protect)
 
 
 async def test_secret_of_a_password_must_exist_stay_and_be_valid(pyswarm: PyswarmCli, cluster: MemoryCluster) -> None:

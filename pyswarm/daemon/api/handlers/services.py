@@ -11,7 +11,7 @@ from core.ids import is_id
 from core.model import MountType, Service, ServiceSpec
 from core.settings.socket_mounts import service_notes
 from manager.control import TaskCounts
-from manager.control.spec_warnings import address_warnings, bypass_warnings, protocol_warnings, unlikely_values
+from manager.control.spec_warnings import address_warnings, protocol_warnings, unlikely_values
 from manager.diagnosis.placement import of_platforms
 from manager.networks import ambiguous_names
 from manager.networks.fixed_addresses import check_fixed_addresses
@@ -169,7 +169,7 @@ def warnings_in(view: View | None, spec: ServiceSpec, before: Service | None, af
         if view is not None
         else ()
     )
-    texts = (*of_cluster, *bypass_warnings(spec), *unlikely_values(spec), *autoscale_warnings(spec, before, after))
+    texts = (*of_cluster, *unlikely_values(spec), *autoscale_warnings(spec, before, after))
     known = _socket_notes(before.spec) if before is not None else ()
     notes = [note for note in _socket_notes(spec) if note not in known]
     if after.is_stopped:

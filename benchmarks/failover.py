@@ -41,7 +41,11 @@ from tests.support.waiting import wait_for
 EXAMPLE = EXAMPLES / "failover"
 PORT = 8432
 SINGLE_PORT = 8433
-PORTS = {"db-etcd": ["2379:2379", "2380:2380"], "db-postgres": ["5432:5432", "8008:8008"], "db": [f"{PORT}:5432"]}
+PORTS = {
+    "db-etcd": ["2379:2379", "2380:2380"],
+    "db-postgres": ["5432:5432", "8008:8008"],
+    "db": [f"0.0.0.0:{PORT}:5432"],
+}
 USER_ID = 5432
 CREATE = "CREATE TABLE rows (id uuid PRIMARY KEY DEFAULT gen_random_uuid())"
 INSERT = "INSERT INTO rows DEFAULT VALUES RETURNING id"

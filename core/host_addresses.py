@@ -10,6 +10,7 @@ from typing import Generic, TypeVar
 from core.errors import InvalidArgument
 
 ANY_IPV4, ANY_IPV6 = "0.0.0.0", "::"  # noqa: S104
+LOOPBACK = "127.0.0.1"
 _BROADCAST = "255.255.255.255"
 
 T = TypeVar("T")

@@ -24,6 +24,8 @@ class Software(NamedTuple):
     """Like `early_ports`, but other programs serve their clients on these, so they count only for its images."""
     needs_hostname: bool = False
     """Whether it files its data under its host name, and starts empty under another one."""
+    is_public: bool = False
+    """Whether clients outside the cluster are usual, such as those of a broker or of web pages."""
 
 
 STORES = (
@@ -50,14 +52,16 @@ STORES = (
     Software("OpenSearch", images=("opensearch",)),
     Software("ClickHouse", images=("clickhouse", "clickhouse-server")),
     Software("InfluxDB", images=("influxdb",), setup_ports=(9999,)),
-    Software("Prometheus", images=("prometheus",)),
+    Software("Prometheus", images=("prometheus",), is_public=True),
     Software("Redis", (6379,), ("redis", "valkey", "keydb")),
     Software("Memcached", (11211,), ("memcached",)),
-    Software("RabbitMQ", (5672,), ("rabbitmq",), early_ports=(4369, 25672, 15672, 15692), needs_hostname=True),
-    Software("Kafka", (9092,), ("kafka", "cp-kafka")),
+    Software(
+        "RabbitMQ", (5672,), ("rabbitmq",), early_ports=(4369, 25672, 15672, 15692), needs_hostname=True, is_public=True
+    ),
+    Software("Kafka", (9092,), ("kafka", "cp-kafka"), is_public=True),
     Software("ZooKeeper", (2181,), ("zookeeper",)),
-    Software("NATS", (4222,), ("nats",)),
-    Software("MQTT", (1883,), ("eclipse-mosquitto",)),
+    Software("NATS", (4222,), ("nats",), is_public=True),
+    Software("MQTT", (1883,), ("eclipse-mosquitto",), is_public=True),
 )
 """Databases and queues. Two of their tasks would have different data, so they must not serve side by side."""
 _PROXIES = Software("a proxy", (6432, 26379), ("pgbouncer", "pgpool", "pgcat", "proxysql", "haproxy", "socat"))
@@ -98,6 +102,12 @@ def setup_ports_of(image: str) -> frozenset[int]:
 
 def is_proxy(image: str) -> bool:
     return software_of(image) is _PROXIES
+
+
+def is_database_port(image: str, port: int) -> bool:
+    """Return whether a container's port belongs to a database or cache, by its image's name or by its number."""
+    databases = [software for software in STORES if not software.is_public]
+    return software_of(image) in databases or any(port in software.ports for software in (*databases, _PROXIES))
 
 
 def is_store(image: str, ports: Collection[int]) -> bool:

@@ -11,7 +11,8 @@ from pyswarm.client.compose.families import family_labels
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.mounts import mounts
 from pyswarm.client.compose.names import labelled, object_name, scoped, service_name, undefined
-from pyswarm.client.compose.networks import attachments, host_binding, is_on_host_network
+from pyswarm.client.compose.networks import attachments, is_on_host_network
+from pyswarm.client.compose.ports import host_address
 from pyswarm.client.compose.routes import labels_with_routes
 from pyswarm.client.compose.run_options import NO_NEW_PRIVILEGES, run_options
 from pyswarm.client.compose.section import Section
@@ -314,7 +315,7 @@ def _endpoint(service: Section, stack: Stack) -> api.EndpointSpec:
             TargetPort=port.whole("target"),
             PublishedPort=port.whole("published"),
             PublishMode=port.text("mode"),
-            HostIP=port.host_address("host_ip") or host_binding(service, stack),
+            HostIP=host_address(port, service, stack),
         )
         for port in service.sections("ports")
         if not is_on_host_network(service, stack)

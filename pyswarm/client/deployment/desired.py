@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from core.errors import InvalidArgument, PermissionDenied
-from core.host_addresses import PortHolders, with_address
+from core.host_addresses import ANY_IPV4, LOOPBACK, PortHolders, is_loopback, with_address
 from core.settings.labels import STACK
 from core.settings.network_options import LAN_DRIVERS, NO_LAN_ADDRESSES
 from core.settings.stacks import check_stack_size
@@ -16,8 +16,9 @@ from pyswarm.client.compose.families import lost_settings, mistaken_keys
 from pyswarm.client.compose.implied_mounts import with_implied_mounts
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import is_external, object_name, service_name
-from pyswarm.client.compose.networks import host_binding, is_on_host_network, network_bodies
+from pyswarm.client.compose.networks import is_on_host_network, network_bodies
 from pyswarm.client.compose.objects import file_bodies
+from pyswarm.client.compose.ports import host_address, is_private_by_default
 from pyswarm.client.compose.repeats import once_each
 from pyswarm.client.compose.routes import KEY as ROUTES_KEY
 from pyswarm.client.compose.routes import mistaken_route_keys
@@ -339,6 +340,20 @@ def _check_existing(stack: Stack, desired: DesiredStack, existing: Sequence[api.
         if spec["Mode"].keys() != body["Mode"].keys():
             section.fail("deploy", f"the mode of service {body['Name']} cannot be changed; {remove}")
         _check_mistaken_keys(section, spec, body)
+        _check_open_databases(section, stack, spec)
+
+
+def _check_open_databases(service: Section, stack: Stack, current: api.ServiceSpec) -> None:
+    """Raise StackError if the default address would close a port that other hosts reach today."""
+    present = (current.get("EndpointSpec") or {}).get("Ports") or ()
+    reachable = [port for port in present if not is_loopback(port.get("HostIP", ""))]
+    numbers = {(port.get("PublishedPort", 0), port["TargetPort"]) for port in reachable}
+    for port in service.sections("ports"):
+        published, target = port.whole("published") or 0, port.whole("target")
+        if (published, target) in numbers and is_private_by_default(port, service, stack):
+            mapping = f"{published or ''}:{target}"
+            advice = f"write {LOOPBACK}:{mapping} to close it, or {ANY_IPV4}:{mapping} to keep it open"
+            port.fail("", f"this port of a database or cache is open to other hosts: {advice}")
 
 
 def _check_mistaken_keys(service: Section, current: api.ServiceSpec, desired: api.ServiceSpec) -> None:
@@ -374,7 +389,7 @@ def _check_ports(stack: Stack, name: str, prune: bool, existing: Sequence[api.Se
         numbered = [
             (
                 port,
-                (port.text("protocol").lower(), number, port.host_address("host_ip") or host_binding(section, stack)),
+                (port.text("protocol").lower(), number, host_address(port, section, stack)),
             )
             for port in ports
             if (number := port.whole("published"))

@@ -121,9 +121,9 @@ async def test_stack_follows_the_host_addresses_in_its_file(
     await docker(*deploy)
     assert ports(cluster, "s_db") == BOTH[:1]
 
-    file.write_text("services:\n  db: {image: postgres, ports: ['5432:5432']}\n")
+    file.write_text("services:\n  db: {image: postgres, ports: ['0.0.0.0:5432:5432']}\n")
     await pyswarm(*deploy)
-    assert ports(cluster, "s_db") == ["5432/tcp"]
+    assert ports(cluster, "s_db") == ["0.0.0.0:5432/tcp"]
     await pyswarm("stack", "rollback", "--detach", "s")
     assert ports(cluster, "s_db") == BOTH[:1]
 
@@ -136,3 +136,45 @@ async def test_stack_follows_the_host_addresses_in_its_file(
     file.write_text(short + long % "[::1]")
     await pyswarm(*deploy)
     assert ports(cluster, "s_b") == BOTH[1:]
+
+
+DEPLOY = ("stack", "deploy", "--detach", "--resolve-image=never", "-c", "-", "s")
+
+
+def file_with(image: str, port: str) -> str:
+    return f"{{version: '3.8', services: {{db: {{image: '{image}', ports: [{port}]}}}}}}"
+
+
+@pytest.mark.parametrize(
+    ("image", "port", "binding"),
+    [
+        ("postgres:18", "'5432:5432'", "127.0.0.1:5432/tcp"),
+        ("own/build", "'13306:3306'", "127.0.0.1:13306/tcp"),
+        ("own/pooler", "'6432:6432'", "127.0.0.1:6432/tcp"),
+        ("docker.elastic.co/elasticsearch/elasticsearch:9", "'9200:9200'", "127.0.0.1:9200/tcp"),
+        ("memcached", "'11211:11211/udp'", "127.0.0.1:11211/udp"),
+        ("redis", "{target: 6379, published: 6379, mode: host}", "127.0.0.1:6379/tcp"),
+        ("postgres", "'0.0.0.0:5432:5432'", "0.0.0.0:5432/tcp"),
+        ("rabbitmq", "'5672:5672'", "5672/tcp"),
+        ("nginx", "'5432:80'", "5432/tcp"),
+    ],
+)
+async def test_only_a_databases_port_without_an_address_is_published_on_loopback(
+    pyswarm: PyswarmCli, cluster: MemoryCluster, image: str, port: str, binding: str
+) -> None:
+    for _ in range(2):
+        await pyswarm(*DEPLOY, stdin=file_with(image, port))
+        assert ports(cluster, "s_db") == [binding]
+
+
+@pytest.mark.parametrize("address", ["127.0.0.1", "0.0.0.0"])
+async def test_open_port_of_a_database_stays_until_the_file_names_an_address(
+    pyswarm: PyswarmCli, docker: DockerCli, cluster: MemoryCluster, address: str
+) -> None:
+    await docker(*DEPLOY, stdin=file_with("postgres", "'5432:5432'"))
+    index = cluster.store.index
+    refused = await pyswarm.run(*DEPLOY, stdin=file_with("postgres", "'5432:5432'"))
+    assert (refused.exit, cluster.store.index) == (1, index)
+    assert "write 127.0.0.1:5432:5432 to close it, or 0.0.0.0:5432:5432 to keep it open" in refused.stderr
+    await pyswarm(*DEPLOY, stdin=file_with("postgres", f"'{address}:5432:5432'"))
+    assert ports(cluster, "s_db") == [f"{address}:5432/tcp"]

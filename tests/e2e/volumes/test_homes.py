@@ -45,7 +45,7 @@ services:
   db:
     image: {IMAGE}
     environment: {{POSTGRES_PASSWORD: {PASSWORD}}}
-    ports: ["{PORT}:5432"]
+    ports: ["0.0.0.0:{PORT}:5432"]
     stop_signal: SIGINT
     volumes: ["data:{DATA}"]
 volumes:

@@ -30,7 +30,7 @@ services:
     restart: always
     environment: {POSTGRES_PASSWORD: "${DATABASE_PASSWORD}"}
     stop_signal: SIGINT
-    ports: ["5432:5432"]
+    ports: ["0.0.0.0:5432:5432"]
     volumes: [data:/var/lib/postgresql/data]
   redis:
     build: redis

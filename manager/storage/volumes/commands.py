@@ -70,24 +70,21 @@ def _stored_or_new(tx: Transaction, name: str, new_id: str) -> Volume:
     return _stored(tx, name)
 
 
-def _check_home_is_off(view: View, volume: Volume, command: VolumeCommand) -> None:
-    """Refuse to replace the data of a home that may still write, unless the operator says that it is off."""
+def _check_home(view: View, volume: Volume, command: VolumeCommand) -> None:
+    """Refuse to replace the data of a home that is down unless the operator says that it is off, and the reverse."""
     home = view.node(volume.node_id)
-    if home is not None and home.status.state is NodeState.DOWN and not command.node_is_off:
+    if home is None:
+        return
+    is_down = home.status.state is NodeState.DOWN
+    if is_down and not command.node_is_off:
         raise FailedPrecondition(
             f"volume {volume.spec.name} is on {volume.hostname}, which is down. If it has only lost its connection, "
             f"its tasks still run. Make sure that {volume.hostname} is off, then add --node-is-off"
         )
-
-
-def _check_is_not_repeated(view: View, volume: Volume, command: VolumeCommand) -> None:
-    """Refuse a second restore after the loss of a home. It would replace what the tasks have written since."""
-    last, home = volume.transfer, view.node(volume.node_id)
-    has_recovered = last is not None and last.node_is_off and last.step is TransferStep.DONE
-    if command.node_is_off and has_recovered and home is not None and home.status.state is not NodeState.DOWN:
+    if command.node_is_off and not is_down:
         raise FailedPrecondition(
-            f"volume {volume.spec.name} has been restored already, and its home {volume.hostname} is up. To replace "
-            "its present data anyway, leave out --node-is-off"
+            f"volume {volume.spec.name} is on {volume.hostname}, which is up. To replace its present data anyway, "
+            "leave out --node-is-off"
         )
 
 
@@ -153,8 +150,7 @@ def _adopt_on(tx: Transaction, node: Node, volume: Volume, copy_id: str, request
             f"{host} takes no tasks, so they would start elsewhere without the data. First run "
             f"`pyswarm node update --availability active {host}`"
         )
-    if node.id != volume.node_id:
-        _check_home_is_off(tx, volume, request.command)
+    _check_home(tx, volume, request.command)
     tx.update(replace(homes.with_other_data(volume, node, request.now, has_data=True, origin=origin), left=None))
 
 
@@ -199,7 +195,7 @@ def _origin(view: View, node: Node, volume: Volume, copy_id: str) -> str:
 
 def _forget(tx: Transaction, request: _Request) -> None:
     volume = transfers.idle(tx, _stored(tx, request.command.name))
-    _check_home_is_off(tx, volume, request.command)
+    _check_home(tx, volume, request.command)
     is_repair = advice.obstacle_of(tx, volume) == advice.DOWN or any(
         map(members.fails_health_check, claimants(tx, volume))
     )
@@ -324,8 +320,7 @@ def _restore(tx: Transaction, request: _Request) -> None:
     others = [transfers.idle(tx, other) for other in partners.of_restore(tx, command)]
     for each in (volume, *others):
         _check_members_are_stopped(tx, each)
-        _check_home_is_off(tx, each, command)
-        _check_is_not_repeated(tx, each, command)
+        _check_home(tx, each, command)
     if wanted is None and volume.node_id and advice.obstacle_of(tx, volume) in ("", advice.LOST):
         wanted = tx.node(volume.node_id)
     feature = RSYNC if snapshot == STANDBY else RESTIC

@@ -12,6 +12,7 @@ from core.model import (
     Mount,
     MountType,
     Node,
+    NodeState,
     SecretSpec,
     Service,
     ServiceMode,
@@ -270,8 +271,11 @@ class VolumeUsers(Users):
 
     def _command(self, action: VolumeAction, name: str, **fields: object) -> bool:
         """Return whether the command was accepted. A user may wrongly declare a node off that has only been cut off."""
-        command = VolumeCommand(action, name, node_is_off=self._rng.random() < 0.5, **fields)
         cluster = self._cluster
+        volume = cluster.store.named(Volume, name)
+        home = cluster.store.node(volume.node_id) if volume else None
+        is_down = home is not None and home.status.state is NodeState.DOWN
+        command = VolumeCommand(action, name, node_is_off=self._rng.random() < (0.5 if is_down else 0.05), **fields)
         try:
             cluster.write(lambda tx: commands.apply(tx, command, cluster.new_id(), cluster.now))
         except (AlreadyExists, FailedPrecondition, NotFound):

@@ -29,7 +29,7 @@ from core.model import (
 )
 from core.model import VolumeJobKind as Job
 from core.settings.labels import STACK
-from core.settings.volumes import BACKUP_BEFORE, MOVE_ON_DRAIN
+from core.settings.volumes import BACKUP, BACKUP_BEFORE, MOVE_ON_DRAIN
 from manager.diagnosis.risks import risks_of
 from manager.releases.stopping import stop_services
 from manager.storage.volumes import commands, problems
@@ -264,8 +264,33 @@ def test_standby_copy_is_promoted_by_hand(cluster):
     cluster.follow()
     assert cluster.only_task(db).node_id == place
     assert cluster.volume().standby.place not in ("", home, place)
-    with pytest.raises(FailedPrecondition, match="has been restored already"):
+    with pytest.raises(FailedPrecondition, match="which is up"):
         cluster.command(VolumeAction.RESTORE, snapshot="standby", node_is_off=True)
+
+
+@pytest.mark.parametrize(
+    ("action", "fields"),
+    [
+        (VolumeAction.RESTORE, {}),
+        (VolumeAction.RESTORE, {"snapshot": "standby"}),
+        (VolumeAction.FORGET, {}),
+        (VolumeAction.ADOPT, {"node": "home"}),
+        (VolumeAction.ADOPT, {"node": "other"}),
+    ],
+)
+def test_command_for_a_lost_home_is_refused_after_its_return(cluster, action, fields):
+    cluster.deploy(using(mount(standby="1h")))
+    home, place = cluster.volume().node_id, copy_to_standby(cluster)
+    cluster.command(VolumeAction.UPDATE, labels={BACKUP: "offsite"})
+    back_up(cluster)
+    if action is VolumeAction.ADOPT:
+        fields = {"node": home if fields["node"] == "home" else place, "copy_id": "old"}
+        cluster.report_volumes(fields["node"], copies=(VolumeCopy("data", "old", at=cluster.now),))
+    cluster.set_state(home, NodeState.DOWN)
+    cluster.set_state(home, NodeState.READY)
+    with pytest.raises(FailedPrecondition, match=r"which is up\..* leave out --node-is-off"):
+        cluster.command(action, node_is_off=True, **fields)
+    cluster.command(action, **fields)
 
 
 def test_copy_on_a_former_standby_node_is_deleted_once_the_new_one_has_a_copy(cluster):

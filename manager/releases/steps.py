@@ -17,6 +17,7 @@ from manager.images.catalog import with_pinned_image
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import HALTED, author_of_revert, state_of
 from manager.releases.backups import BackupFailed, advance_backups
+from manager.releases.external import with_newest_external
 from manager.releases.judge.release import Judge, stalled
 from manager.releases.judge.rounds import Rounds
 from manager.releases.judge.service import is_past_timeout
@@ -263,6 +264,8 @@ def send(
             delete_service(tx, service, _author_of(release))
         return
     spec = with_pinned_image(tx, spec)
+    if is_revert:
+        spec = with_newest_external(tx, spec, since=release.meta.created_at)
     is_passive = not is_revert and takes_over(tx, release, spec, service)
     method = "" if is_revert else method_of(tx, release, member)
     if service is None:

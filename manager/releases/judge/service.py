@@ -32,6 +32,7 @@ from manager.orchestrator.rollout import DEFAULT_MONITOR
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_details import failure_of
 from manager.orchestrator.update_status import config_of
+from manager.releases.external import with_newest_external
 from manager.releases.judge.allowed_waits import end_of_allowed_waits
 from manager.releases.judge.first_crashes import has_only_crashed
 from manager.releases.one_shots import is_busy
@@ -223,7 +224,9 @@ class ServiceJudge:
     def _is_rolled_back(self) -> bool:
         service = self._service
         is_restart_undone = service.spec.task.force_update < force_update_of(self._release, self._spec, service)
-        return is_restart_undone or not has_same_settings(self._spec, service.spec)
+        since = self._release.meta.created_at
+        sent, present = (with_newest_external(self._view, spec, since) for spec in (self._spec, service.spec))
+        return is_restart_undone or not has_same_settings(sent, present)
 
     def _has_failed_tasks(self) -> bool:
         slots = self._status.slots

@@ -17,6 +17,7 @@ from manager.images.catalog import with_pinned_image
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import HALTED, has_unfinished_revert, state_of
 from manager.releases.backups import planned_backups
+from manager.releases.external import with_newest_external
 from manager.releases.one_shots import ran_to_completion
 from manager.releases.plan.defaults import with_default_orders
 from manager.releases.plan.order import in_order
@@ -64,7 +65,7 @@ def plan_release(view: View, request: ReleaseRequest, memory: MemoryUse) -> Rele
     services = services_of(view, request.stack)
     goal = _goal(view, request, services)
     versions = without_restarts(releases)
-    inherited = _inherited(versions[0], services) if versions and not request.options.is_restart else {}
+    inherited = _inherited(view, versions[0], services) if versions and not request.options.is_restart else {}
     plan = _Plan(view, request, goal, services, inherited)
     changed = plan.changed
     watch = None
@@ -233,7 +234,7 @@ def _counts_as_good(release: Release) -> bool:
     return release.state == State.SUCCEEDED or (release.state in ACTIVE and is_unwatched)
 
 
-def _inherited(last: Release, services: Mapping[str, Service]) -> dict[str, ServiceSpec | None]:
+def _inherited(view: View, last: Release, services: Mapping[str, Service]) -> dict[str, ServiceSpec | None]:
     """Return the earlier specs of a release that has not reached a good state, except for what users have changed.
 
     Under `safe`, a version that has stayed because of its data is the one to which later reverts return.
@@ -241,8 +242,9 @@ def _inherited(last: Release, services: Mapping[str, Service]) -> dict[str, Serv
     if _counts_as_good(last) or last.state == State.REVERTED:
         return {}
     staying = (*FOR_DATA, Spared.NEEDED) if last.watch is not None else ()
+    earlier = unpacked(last.specs).earlier
     return {
-        member.name: unpacked(last.specs).earlier.get(member.name)
+        member.name: with_newest_external(view, earlier[member.name]) if member.name in earlier else None
         for member in changed_services(last)
         if member.spared not in staying
         if (services[member.name].release is not None if member.name in services else member.action == Action.REMOVE)
@@ -304,7 +306,8 @@ def _goal_of_rollback(view: View, request: ReleaseRequest, services: Mapping[str
     specs = {}
     for name, spec in goal.specs.items():
         current = services[name].spec if name in services else None
-        specs[name] = with_credentials(spec, request.credentials.get(name, ""), current, view)
+        renewed = with_newest_external(view, spec)
+        specs[name] = with_credentials(renewed, request.credentials.get(name, ""), current, view)
     return goal._replace(specs=specs)
 
 

@@ -39,7 +39,7 @@ class AdminCalls:
     ) -> NoReturn:
         raise AdminsOnly
 
-    def prune_images(self, min_age: int, kept_builds: int) -> NoReturn:
+    def prune_images(self, min_age: int, kept_builds: int, with_pushed_tags: bool) -> NoReturn:
         raise AdminsOnly
 
     def invite_node(self, node_id: str, stream_id: str, ticket: bytes, addr: str) -> NoReturn:

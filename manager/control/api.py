@@ -274,8 +274,11 @@ class LeaderApi(Protocol):
         ...
 
     @write
-    async def prune_images(self, min_age: int, kept_builds: int) -> list[Image]:
-        """Remove and return the unused images that are older than `min_age` (ns), except the last builds."""
+    async def prune_images(self, min_age: int, kept_builds: int, with_pushed_tags: bool) -> list[Image]:
+        """Remove and return the unused images that are older than `min_age` (ns), except the last builds.
+
+        Images with a pushed tag are removed only `with_pushed_tags`.
+        """
         ...
 
     @read

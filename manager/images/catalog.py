@@ -134,9 +134,10 @@ def prune_images(
     kept_builds: int,
     needs_space: bool = False,
     protected: Collection[str] = (),
+    with_pushed_tags: bool = False,
 ) -> list[Image]:
     """Delete the unused images, and return them. The arguments are those of `unused_images`."""
-    unused = unused_images(tx, now, min_age, kept_builds, needs_space, protected)
+    unused = unused_images(tx, now, min_age, kept_builds, needs_space, protected, with_pushed_tags)
     for image in unused:
         tx.delete(Image, image.id)
     return unused
@@ -152,7 +153,7 @@ def _check_limits(images: list[Image], new: ImageSpec) -> None:
     if len(images) >= MAX_IMAGES or blobs > MAX_LISTED_BLOBS:
         raise ResourceExhausted(
             f"the cluster can store {MAX_IMAGES} images with {MAX_LISTED_BLOBS} blobs in total: remove images with "
-            "`pyswarm image prune` or `pyswarm image rm`"
+            "`pyswarm image prune --keep 5` or `pyswarm image rm`"
         )
 
 

@@ -101,11 +101,12 @@ def unused_images(
     kept_builds: int = KEPT_BUILDS,
     needs_space: bool = False,
     protected: Collection[str] = (),
+    with_pushed_tags: bool = False,
 ) -> list[Image]:
     """Return the images that nothing uses, except the last builds of each name and images younger than `min_age`.
 
     With `needs_space`, earlier builds are returned at any age. The `abandoned_names` keep no last builds, unless
-    they are `protected`.
+    they are `protected`. Images with a pushed tag are returned only `with_pushed_tags`.
     """
     images = sorted(view.all(Image), key=lambda image: (-image.pushed_at, image.id))
     users = users_by_image(view) if images else {}
@@ -120,9 +121,15 @@ def unused_images(
         is_earlier = is_build and not is_last
         is_young = now < deletion_time(view, last_upload(image), min_age) and not (is_earlier and needs_space)
         is_recent = is_young or (is_last and image.spec.name not in abandoned)
-        if not is_recent and reference_of(image.spec) not in users:
+        is_kept = is_recent or (has_pushed_tag(image) and not with_pushed_tags)
+        if not is_kept and reference_of(image.spec) not in users:
             unused.append(image)
     return unused
+
+
+def has_pushed_tag(image: Image) -> bool:
+    """Return whether a user has pushed the image under a tag, and so may be keeping it for later."""
+    return bool(image.tags) and not image.spec.labels.keys() & {BUILD_INPUTS, PROJECT_PATH, ORIGIN}
 
 
 def abandoned_names(images: Sequence[Image], users: Users) -> set[str]:

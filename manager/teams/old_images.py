@@ -3,12 +3,12 @@
 from collections import Counter
 from collections.abc import Sequence
 
-from core.docker.images import BUILD_INPUTS, MIN_AGE, PROJECT_PATH, engine_name, images_of, reference_of
+from core.docker.images import MIN_AGE, engine_name, images_of, reference_of
 from core.model import Image, ImageSpec, Release, Service
 from core.settings.teams import is_own, stack_of
 from core.words import shortened
 from manager.images.catalog import stored_size
-from manager.images.usage import Need, last_upload, needs_by_image
+from manager.images.usage import Need, has_pushed_tag, last_upload, needs_by_image
 from manager.rules.releases import newest_release, releases_of, restorable
 from manager.rules.teams import team_of
 from manager.state.store import Transaction, View
@@ -53,9 +53,8 @@ def _candidates(view: View, images: Sequence[Image], pushing_stack: str, now: in
 
 
 def _is_dispensable(image: Image, need: Need, pushing_stack: str) -> bool:
-    if need is Need.NONE:  # a user may keep a tagged image for later, and can remove it
-        is_from_stack = BUILD_INPUTS in image.spec.labels or PROJECT_PATH in image.spec.labels
-        return is_from_stack or not image.tags
+    if need is Need.NONE:
+        return not has_pushed_tag(image)
     if need is Need.PREVIOUS_SPEC:  # a preview must not take away the rollback of production
         return stack_of(image.spec.name) == pushing_stack
     return need is Need.HISTORY

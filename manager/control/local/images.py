@@ -50,7 +50,9 @@ class ImageCalls(ControlBase):
     async def remove_image(self, ref: str) -> None:
         await self._replicator.update(lambda tx: catalog.remove_image(tx, ref))
 
-    async def prune_images(self, min_age: int, kept_builds: int) -> list[Image]:
+    async def prune_images(self, min_age: int, kept_builds: int, with_pushed_tags: bool) -> list[Image]:
         now = self._clock.now()
-        pruned = await self._replicator.update(lambda tx: catalog.prune_images(tx, now, min_age, kept_builds))
+        pruned = await self._replicator.update(
+            lambda tx: catalog.prune_images(tx, now, min_age, kept_builds, with_pushed_tags=with_pushed_tags)
+        )
         return list(map(without_key, pruned))

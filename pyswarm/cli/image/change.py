@@ -62,7 +62,11 @@ def remove(client: Client, references: tuple[str, ...]) -> None:
 
 
 @command("prune", "Remove unused images. The cluster also does this by itself, with the default values.")
-@click.option("--keep", type=COUNT, help=f"Keep this many of the newest images of each name (default {KEPT_BUILDS}).")
+@click.option(
+    "--keep",
+    type=COUNT,
+    help=f"Keep this many of the newest images of each name (default {KEPT_BUILDS}). Without it, pushed tags stay too.",
+)
 @click.option("--min-age", type=POSITIVE_DURATION, help="Keep images that were pushed within this time (default 1h).")
 @click.option("--dry-run", is_flag=True, help="Only show what would be removed.")
 @click.option("-f", "--force", is_flag=True, help="Do not prompt for confirmation.")

@@ -12,7 +12,7 @@ import aiohttp
 import pytest
 
 from core.docker import oci
-from core.docker.images import MAX_BLOB, MIN_AGE, engine_name, reference_of
+from core.docker.images import KEPT_BUILDS, MAX_BLOB, MIN_AGE, engine_name, reference_of
 from core.model import Image, NodeState, NodeStatus, Role
 from manager.images import push_watch
 from manager.images.holders import copying
@@ -297,6 +297,17 @@ async def test_prune_takes_an_age_and_a_number_of_builds(session, cluster):
         _, pruned = await call(session, "POST", f"{IMAGES}/prune", json={"MinAge": 0, "Keep": 1, "DryRun": is_dry_run})
         assert pruned == {"ImagesDeleted": [V1.reference("web")], "SpaceReclaimed": own}
         assert [reference_of(image.spec) for image in cluster.store.all(Image)] == [b.reference("web") for b in left]
+
+
+async def test_prune_removes_a_pushed_tag_only_if_it_gets_a_number_to_keep(session, cluster):
+    builds = [build_of(BASE, bytes([number])) for number in range(KEPT_BUILDS + 1)]
+    for number, build in enumerate(builds):
+        await push(session, "web", build, Tag=f"v{number}")
+        cluster.clock.advance(1)
+    for is_dry_run in (True, False):
+        for body, deleted in (({}, []), ({"Keep": KEPT_BUILDS}, [builds[0].reference("web")])):
+            _, pruned = await call(session, "POST", f"{IMAGES}/prune", json={"MinAge": 0, "DryRun": is_dry_run, **body})
+            assert pruned["ImagesDeleted"] == deleted
 
 
 async def test_events_show_a_push(session, cluster, after_all_events):

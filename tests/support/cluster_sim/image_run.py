@@ -55,7 +55,7 @@ class ImageUsers(Users):
 
     def prune(self) -> None:
         kept = self._rng.randrange(3)
-        self._cluster.write(lambda tx: catalog.prune_images(tx, self._cluster.now, 0, kept))
+        self._cluster.write(lambda tx: catalog.prune_images(tx, self._cluster.now, 0, kept, with_pushed_tags=True))
 
     def remove_image(self) -> None:
         if image := self._pick_image():
@@ -126,7 +126,7 @@ class ImageSimulation(Simulation):
             self._check_copies(image)
         self._push_with_stalled_holder()
         super().settle()
-        cluster.write(lambda tx: catalog.prune_images(tx, cluster.now, 0, 0))
+        cluster.write(lambda tx: catalog.prune_images(tx, cluster.now, 0, 0, with_pushed_tags=True))
         self.run(10)
         assert not cluster.store.all(Image), "an unused image is left over"
         left = [key for key, agent in agents.items() if self.world.in_cluster(agent) and agent.blobs - agent.uploads]

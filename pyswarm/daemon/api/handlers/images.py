@@ -79,7 +79,7 @@ async def prune(request: web.Request) -> web.Response:
     """Run the clean-up now, and return `ImagesDeleted` and the `SpaceReclaimed` in one copy.
 
     The body may set `MinAge` (nanoseconds; default one hour), the number of builds to `Keep` of each name (default 5),
-    and `DryRun`.
+    and `DryRun`. Images with a pushed tag are deleted only if `Keep` is set.
     """
     cluster = control(request)
     body = await read_body(request)
@@ -90,15 +90,16 @@ async def prune(request: web.Request) -> web.Response:
     if min_age is None:
         min_age = MIN_AGE
     keep = fields.maybe_integer("Keep")
+    with_pushed_tags = keep is not None
     if keep is None:
         keep = KEPT_BUILDS
     is_dry_run = fields.flag("DryRun")
     fields.refuse_others()
     if is_dry_run:
         view, now = await cluster.read_state()
-        pruned = unused_images(view, now, min_age, keep)
+        pruned = unused_images(view, now, min_age, keep, with_pushed_tags=with_pushed_tags)
     else:
-        pruned = await cluster.prune_images(min_age, keep)
+        pruned = await cluster.prune_images(min_age, keep, with_pushed_tags)
         view, _ = await cluster.read_state()
     gone = {image.id for image in pruned}
     kept = [image for image in view.all(Image) if image.id not in gone]

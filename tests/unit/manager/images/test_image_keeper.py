@@ -324,7 +324,7 @@ def test_image_of_the_dns_job_is_in_use_between_renewals(suffix, follows_tag):
     second = push(2)
     used = second if follows_tag else first
     cluster.wait(1)
-    cluster.write(lambda tx: catalog.prune_images(tx, cluster.now, min_age=0, kept_builds=0))
+    cluster.write(lambda tx: catalog.prune_images(tx, cluster.now, min_age=0, kept_builds=0, with_pushed_tags=True))
     assert cluster.stored() == {used}
     with pytest.raises(FailedPrecondition, match="is used by the DNS-01 job"):
         cluster.write(lambda tx: catalog.remove_image(tx, used))

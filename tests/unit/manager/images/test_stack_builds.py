@@ -69,6 +69,15 @@ def test_builds_of_a_preview_go_with_it_but_images_pushed_by_hand_stay(shop, is_
     assert shop.versions() == [9]
 
 
+def test_pushed_tags_outlast_the_clean_up_and_a_full_disk(shop):
+    versions = list(range(KEPT_BUILDS + 2))
+    for version in versions:
+        shop.push(version, by_hand=True)
+    shop.wait(100 * HOUR)
+    assert shop.versions() == versions
+    assert unused_images(shop.store, shop.now, needs_space=True) == []
+
+
 def test_builds_of_another_removed_stack_stay_for_three_days_or_until_a_prune(shop):
     shop.release(1, 2)
     shop.wait(100 * HOUR)

@@ -202,9 +202,9 @@ def test_default_image_that_serves_on_one_node_is_kept() -> None:
 def test_clean_up_keeps_the_image_in_the_settings_without_routes() -> None:
     cluster = RouterCluster(1)
     (image,) = cluster.store.all(Image)
-    assert unused_images(cluster.store, cluster.now, 0, 0) == [image]
+    assert unused_images(cluster.store, cluster.now, 0, 0, with_pushed_tags=True) == [image]
     cluster.set_router(image=f"pyswarm.invalid/{image.spec.name}:latest")
-    assert unused_images(cluster.store, cluster.now, 0, 0) == []
+    assert unused_images(cluster.store, cluster.now, 0, 0, with_pushed_tags=True) == []
 
 
 @pytest.mark.parametrize(

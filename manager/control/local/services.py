@@ -22,6 +22,7 @@ from manager.images import catalog
 from manager.routing import router_commands
 from manager.state.lookup import find_service
 from manager.state.store import View
+from manager.storage.volumes.problems import check_backup_targets
 from manager.teams import policy
 from manager.transactions import services
 from manager.transactions.canary_checks import promote_service
@@ -38,7 +39,7 @@ class ServiceCalls(ObjectCalls, RoutingCalls):
         spec = _with_name(spec, service_id)
         await self._check_first_route(spec)
         now = self._clock.now()
-        await self._replicator.update(lambda tx: services.create_service(tx, service_id, _pinned(tx, spec), now, by))
+        await self._replicator.update(lambda tx: services.create_service(tx, service_id, _checked(tx, spec), now, by))
         return self._written(Service, service_id)
 
     async def dry_run_service(self, spec: ServiceSpec) -> Explanation:
@@ -64,7 +65,7 @@ class ServiceCalls(ObjectCalls, RoutingCalls):
         await self._check_first_route(spec, current)
         now = self._clock.now()
         await self._replicator.update(
-            lambda tx: services.update_service(tx, service_id, version, _pinned(tx, spec), now, by)
+            lambda tx: services.update_service(tx, service_id, version, _checked(tx, spec), now, by)
         )
         return self._written(Service, service_id)
 
@@ -110,7 +111,8 @@ def _with_name(spec: ServiceSpec, service_id: str) -> ServiceSpec:
     return spec
 
 
-def _pinned(view: View, spec: ServiceSpec) -> ServiceSpec:
-    """Return `spec` with its image's digest. The policy comes first, so that no error shows whether an image exists."""
+def _checked(view: View, spec: ServiceSpec) -> ServiceSpec:
+    """Return `spec` with its image's digest. The policy comes first, so that no error shows what exists."""
     policy.check_service(view, spec)
+    check_backup_targets(view, spec, view.service_by_name(spec.name))
     return catalog.with_pinned_image(view, spec)

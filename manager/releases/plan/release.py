@@ -44,6 +44,7 @@ from manager.rules.stopped import awaits_first_start, is_stopped, with_dependenc
 from manager.rules.teams import keeps_credentials
 from manager.scheduler.memory import MemoryUse
 from manager.state.store import View
+from manager.storage.volumes.problems import check_backup_targets
 from manager.transactions.networks import with_network_ids
 from manager.validation import validate_service_spec
 
@@ -281,6 +282,7 @@ def _as_stored(view: View, spec: ServiceSpec, service: Service | None) -> Servic
     container = replace(own, secrets=tuple(secrets), configs=tuple(configs))
     spec = replace(spec, task=replace(spec.task, container=container))
     validate_service_spec(spec)
+    check_backup_targets(view, spec, service)
     spec = with_kept_replicas(with_route_ports(with_network_ids(view, with_pinned_image(view, spec)), current), current)
     if current is not None and spec.mode is current.mode and settings_of(spec).sidecar:
         # Clients see the numbers of the main service.

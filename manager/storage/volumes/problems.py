@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from core.clock import SECOND
 from core.docker.project_files import CONTENT_LABEL
+from core.errors import FailedPrecondition
 from core.known_software import software_of
 from core.model import (
     CopyKind,
@@ -327,6 +328,27 @@ def of_spec(view: View, spec: ServiceSpec) -> list[str]:
     return found
 
 
+def check_backup_targets(view: View, spec: ServiceSpec, current: Service | None) -> None:
+    """Raise FailedPrecondition if `spec` gives a volume a backup plan whose target is missing.
+
+    The plans that `current` has already pass, so that it can still be scaled or repaired.
+    """
+    known = _backup_targets(view, current) if current is not None else set()
+    for name, target in sorted(_backup_targets(view, Service(spec=spec)) - known):
+        if reason := why_no_target(view, target):
+            raise FailedPrecondition(f"volume {name} would get no backups, because {reason}")
+
+
+def _backup_targets(view: View, service: Service) -> set[tuple[str, str]]:
+    """Return the name and the target of each mounted volume that has a backup plan."""
+    found = set()
+    for mounted in mounted_by(service, 1):
+        labels = _effective_labels(mounted, view.named(Volume, mounted.name))
+        if plan := settings_of(labels).backup:
+            found.add((mounted.name, plan.target))
+    return found
+
+
 def exclusive_after_update(view: View, service: Service) -> list[str]:
     """Return `exclusive_volumes` for a spec that is not stored yet, whose mounts may newly allow several writers."""
     shared = {
@@ -368,8 +390,6 @@ def _of_mount(view: View, service: Service, mounted: Mounted) -> Iterator[str]:
         if labels[key] != value:
             yield f"the label {key} of volume {name} has no effect: `pyswarm volume update` set it to {labels[key]}"
     settings = settings_of(labels)
-    if settings.backup is not None and (reason := why_no_target(view, settings.backup.target)):
-        yield f"volume {name} gets no backups: {reason}"
     if mounted.is_read_only or _is_bound(view, service, mounted):
         return
     if volume is None and (settings.backup or settings.standby):

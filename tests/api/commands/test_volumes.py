@@ -12,6 +12,7 @@ from core.clock import SECOND
 from core.errors import NoQuorum, Unavailable
 from core.model import BackupSnapshot, CopyKind, LocalVolume, NodeState, TaskState, Volume, VolumeCopy
 from core.settings.volumes import MOVE_ON_DRAIN, PLACEMENT, STANDBY
+from manager.transactions.services import create_service
 from pyswarm.cli.volume.waiting import wait_for_transfer
 from pyswarm.client.connection import Client
 from pyswarm.client.errors import OperationFailed
@@ -20,6 +21,7 @@ from tests.support.commands.docker_cli import Result
 from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.memory.memory_cluster import START, MemoryCluster, make_native
 from tests.support.memory.volume_agents import MIB, VolumeAgents
+from tests.support.memory.volume_cluster import mount, using
 from tests.support.servers.repositories import CREDENTIALS, new_repository
 from tests.support.waiting import eventually
 from worker.volumes.restic import Repository
@@ -315,6 +317,36 @@ async def test_forced_rm_names_the_node_that_keeps_its_data(pyswarm, nodes):
     await pyswarm("stack", "rm", "shop")
     await nodes.set_state("w1", NodeState.DOWN)
     assert "Its data on w1 is not deleted" in (await pyswarm("volume", "rm", "--force", "shop_data")).stdout
+
+
+async def test_backup_plan_without_its_target_is_refused(pyswarm, nodes):
+    option = "src=other,dst=/other,volume-label=pyswarm.volume.backup=nas"
+    create = ("service", "create", "--no-resolve-image", "--mount", option)
+    planned = "labels: {pyswarm.volume.backup: nas}"
+
+    async def attempts() -> list[Result]:
+        return [
+            await stack(pyswarm, "deploy", "-d", volume=planned),
+            await pyswarm.run(*create, "--dry-run", "busybox"),
+            await pyswarm.run(*create, "-d", "--name=other", "busybox"),
+            await pyswarm.run("service", "update", "-d", "--mount-add", option.replace("other", "third"), "shop_db"),
+        ]
+
+    before = [service.spec for service in nodes.cluster.store.services()]
+    for refused in (await stack(pyswarm, "plan", volume=planned), *await attempts()):
+        assert refused.exit == 1
+        assert "the backup target nas does not exist: run `pyswarm volume target create nas" in refused.stderr
+    assert [service.spec for service in nodes.cluster.store.services()] == before
+    await pyswarm("secret", "create", "keys", "-", stdin="RESTIC_PASSWORD=x\n")
+    await pyswarm("volume", "target", "create", "nas", "/mnt/nas", "--secret", "keys")
+    assert [result.exit for result in await attempts()] == [0, 0, 0, 0]
+
+
+async def test_service_whose_backup_target_is_missing_already_can_be_changed(pyswarm, nodes):
+    spec = using(mount("old", backup="nas"), name="old")
+    await nodes.cluster.write(lambda tx: create_service(tx, "old", spec, START))
+    await pyswarm("service", "update", "-d", "--env-add=A=1", "old")
+    assert nodes.cluster.store.service("old").spec.task.container.env == ("A=1",)
 
 
 async def test_forget_and_adopt_change_the_home(pyswarm, nodes):

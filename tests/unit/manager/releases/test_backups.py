@@ -6,7 +6,7 @@ import pytest
 
 from core.clock import SECOND
 from core.errors import FailedPrecondition
-from core.model import BackupSnapshot, NodeState, TaskState, VolumeAction, VolumeJobKind
+from core.model import BackupSnapshot, BackupTarget, NodeState, TaskState, VolumeAction, VolumeJobKind
 from core.settings.labels import STACK
 from core.settings.releases import Cause, State
 from manager.hazards.judge import hazards_of
@@ -117,9 +117,10 @@ def test_release_without_a_migration_and_a_rollback_need_no_backup():
     assert release_of(stack, 2).backups == release_of(stack, 3).backups == ()
 
 
-@pytest.mark.parametrize(("settings", "reason"), [({"backup": "off"}, "no backups"), ({"backup": "x"}, "not exist")])
+@pytest.mark.parametrize(("settings", "reason"), [({"backup": "off"}, "no backups"), ({}, "not exist")])
 def test_impossible_backup_is_refused_until_the_label_is_false(settings, reason):
     stack = Stack(data(**settings))
+    stack.write(lambda tx: tx.delete(BackupTarget, tx.named(BackupTarget, "offsite").id))
     with pytest.raises(FailedPrecondition, match=f"{reason}.*backup-on-migration to false"):
         stack.send(2)
     stack.mounts = [data(backup_on_migration="false", **settings)]

@@ -63,6 +63,8 @@ class Proposal:
     """Whether `specs` come with a release that has a plan, so that tasks stop only for a successor."""
     shares_data: bool = False
     """Whether the user has given --share-data, or rolls back to earlier specs."""
+    left_data: Sequence[str] = ()
+    """The volumes that the user has named with --leave-data."""
     volume_commands: Sequence[VolumeCommand] = ()
     adopted_paths: Mapping[str, Node] = field(default_factory=dict)
     updated_node: Node | None = None

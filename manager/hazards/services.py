@@ -5,10 +5,12 @@ from dataclasses import replace
 from itertools import product
 from posixpath import normpath
 
+from core.docker.images import PROJECT_PATH
 from core.model import Node, Service, ServiceMode, Task, TaskState
 from core.settings.hazards import HazardCode
 from core.settings.paths import SHARED
 from core.settings.routes import is_router
+from core.settings.socket_mounts import normal_path
 from core.settings.stops import StopReason
 from core.settings.volumes import PLACEMENT, Policy
 from core.words import shortened
@@ -40,53 +42,71 @@ def mount_settings(view: View, proposal: Proposal) -> Iterator[Hazard]:
 
 def hidden_data(view: View, proposal: Proposal) -> Iterator[Hazard]:
     """Yield a hazard for each mount whose data the service no longer finds at the same path."""
-    for old, new in (*service_changes(view, proposal), *promotions(view, proposal)):
-        texts = _changed_mounts(view, old, new) if old else _abandoned_volumes(view, new)
-        yield from (Hazard(HazardCode.HIDDEN, text) for text in texts)
+    for old, new in service_changes(view, proposal):
+        yield from _changed_mounts(view, proposal, old, new) if old else _abandoned_volumes(view, proposal, new)
+    for old, new in promotions(view, proposal):  # the update has been accepted before
+        yield from (hazard._replace(refusal="") for hazard in _changed_mounts(view, proposal, old, new))
 
 
 def renamed_with_volumes(view: View, proposal: Proposal) -> Iterator[Hazard]:
     """Yield a hazard if a new service has an empty volume at the path at which a removed one has its data."""
     changes = list(service_changes(view, proposal))
-    mounted = {mount.name for _, new in changes for mount in data_mounts(view, new)}
+    mounted = {mount.name for _, new in changes for mount in data_mounts(view, new)}.union(proposal.left_data)
     added = [new for old, new in changes if old is None]
     for removed in services_named(view, proposal.removed):
         left = [mount for mount in written_data(view, removed) if mount.name not in mounted]
         for mount, new in product(left, added):
             if advice := _rename_advice(mount, data_mounts(view, new)):
                 cause = f"{new.spec.name} does not get {mount} of the removed service {removed.spec.name}"
-                yield Hazard(HazardCode.HIDDEN, cause + advice)
+                yield Hazard(HazardCode.HIDDEN, cause + advice, _refusal(mount.name, new, mount.target))
 
 
-def _changed_mounts(view: View, old: Service, new: Service) -> Iterator[str]:
-    name = new.spec.name
+def _refusal(volume: str, service: Service, target: str) -> str:
+    """Return the refusal of an empty volume at `target`. The client checks the volumes of a project's folders."""
+    mounts = (mount for mount in service.spec.task.container.mounts if normal_path(mount.target) == target)
+    if any(mount.volume is not None and PROJECT_PATH in mount.volume.labels for mount in mounts):
+        return ""
+    return f"To continue without that data, which is not deleted, add `--leave-data {volume}`"
+
+
+def _changed_mounts(view: View, proposal: Proposal, old: Service, new: Service) -> Iterator[Hazard]:
     new_mounts = data_mounts(view, new)
     added_targets = sorted(mount_targets(new) - mount_targets(old))
     for mount in data_mounts(view, old):
-        if not mount.hosts or mount.is_cache:
+        if not mount.hosts or mount.is_cache or mount.name in proposal.left_data:
             continue
-        kept = [item for item in new_mounts if item.name == mount.name]
-        in_place = next((item for item in kept if item.target == mount.target), None)
-        if not kept:
-            place = _hosts(mount) if mount.is_local else "the storage behind it"
-            yield _no_longer_mounted(str(mount), name, place) + _rename_advice(mount, new_mounts)
-        elif in_place is None:
-            yield (
-                f"{name} gets {mount} at {kept[0].target} instead of {mount.target}. If it still uses {mount.target}, "
-                "it starts without its data, and what it writes there is not in this mount"
-            )
-        elif in_place.subpath != mount.subpath:
-            yield f"{name} gets another subpath of {mount} at {mount.target}, and no longer finds its data there"
-        else:
-            for target in added_targets:
-                if target.startswith(f"{mount.target}/"):
-                    yield f"the new mount of {name} at {target} hides what {mount} has at this path"
+        if kept := [item for item in new_mounts if item.name == mount.name]:
+            texts = _changes_of_kept(new.spec.name, mount, kept, added_targets)
+            yield from (Hazard(HazardCode.HIDDEN, text) for text in texts)
+            continue
+        place = _hosts(mount) if mount.is_local else "the storage behind it"
+        advice = _rename_advice(mount, new_mounts)
+        refusal = _refusal(mount.name, new, mount.target) if advice and mount.writes else ""
+        yield Hazard(HazardCode.HIDDEN, _no_longer_mounted(str(mount), new.spec.name, place) + advice, refusal)
+
+
+def _changes_of_kept(
+    name: str, mount: DataMount, kept: Sequence[DataMount], added_targets: Sequence[str]
+) -> Iterator[str]:
+    """Describe what the service `name` no longer finds in a volume or folder that it still mounts."""
+    in_place = next((item for item in kept if item.target == mount.target), None)
+    if in_place is None:
+        yield (
+            f"{name} gets {mount} at {kept[0].target} instead of {mount.target}. If it still uses {mount.target}, "
+            "it starts without its data, and what it writes there is not in this mount"
+        )
+    elif in_place.subpath != mount.subpath:
+        yield f"{name} gets another subpath of {mount} at {mount.target}, and no longer finds its data there"
+    else:
+        for target in added_targets:
+            if target.startswith(f"{mount.target}/"):
+                yield f"the new mount of {name} at {target} hides what {mount} has at this path"
 
 
 def _rename_advice(old: DataMount, new_mounts: Sequence[DataMount]) -> str:
     """Return further sentences if an empty volume takes the place of the volume `old`."""
     new = next((mount for mount in new_mounts if mount.target == old.target), None)
-    if new is None or not (old.is_volume and new.is_volume) or new.hosts or not new.is_local:
+    if new is None or not old.is_volume or not _is_empty_volume(new):
         return ""
     text = f". The service starts with the empty {new}. To keep the data, mount the old volume"
     if old.is_per_slot:  # with the first slot's name, all replicas would share one volume
@@ -94,13 +114,25 @@ def _rename_advice(old: DataMount, new_mounts: Sequence[DataMount]) -> str:
     return f"{text}: in a compose file, give the volume `name: {old.name}`"
 
 
-def _abandoned_volumes(view: View, service: Service) -> Iterator[str]:
-    """Describe the volumes of a removed service that a new one of the same name does not mount."""
-    mounted = {mount.name for mount in data_mounts(view, service)}
+def _abandoned_volumes(view: View, proposal: Proposal, service: Service) -> Iterator[Hazard]:
+    """Yield the volumes of a removed service that a new one of the same name does not mount.
+
+    Refuse only a deployment, because a single service with a common name may be unrelated to the removed one.
+    """
+    mounts = data_mounts(view, service)
     former = abandoned_volumes(view, service)
-    if mounted and mounted.isdisjoint(volume.spec.name for volume in former):
-        for volume in former:
-            yield _no_longer_mounted(f"volume {volume.spec.name}", service.spec.name, volume.hostname)
+    if not mounts or {mount.name for mount in mounts} & {volume.spec.name for volume in former}:
+        return
+    empty = next((mount for mount in mounts if mount.writes and _is_empty_volume(mount)), None)
+    for volume in (volume for volume in former if volume.spec.name not in proposal.left_data):
+        name = volume.spec.name
+        refusal = _refusal(name, service, empty.target) if empty and proposal.deployment else ""
+        message = _no_longer_mounted(f"volume {name}", service.spec.name, volume.hostname)
+        yield Hazard(HazardCode.HIDDEN, message, refusal)
+
+
+def _is_empty_volume(mount: DataMount) -> bool:
+    return mount.is_volume and mount.is_local and not mount.hosts
 
 
 def _no_longer_mounted(data: str, service: str, hosts: str) -> str:

@@ -38,7 +38,7 @@ def report(hazards: Sequence[api.Hazard], warn: Callable[[str], None]) -> None:
 
 
 def release_proposal(changed: Sequence[api.ReleasedService]) -> api.Proposal:
-    """Return the proposal for the changed services in the dry run of a rollback, which is never refused."""
+    """Return the proposal for the changed services in the dry run of a rollback, which may share data."""
     return {
         "Services": [item["Spec"] for item in changed if "Spec" in item],
         "Removed": [item["Name"] for item in changed if item["Action"] == Action.REMOVE],

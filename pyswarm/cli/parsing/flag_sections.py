@@ -11,7 +11,7 @@ _SECTIONS = {
     "Container": "env env-file args *entrypoint user group workdir hostname domainname init tty *label",
     "Image": "image platform pull no-resolve-image with-registry-auth",
     "Ports, routes and networks": "publish route network endpoint-mode dns* host",
-    "Data": "mount secret config tmpfs share-data",
+    "Data": "mount secret config tmpfs share-data leave-data",
     "Placement": "constraint placement-pref replicas-max-per-node reserve-* generic-resource",
     "Limits": "limit-* ulimit shm-size",
     "Health and restarts": "*health* restart-* stop-* post-start pre-stop",

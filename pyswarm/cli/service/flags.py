@@ -25,6 +25,12 @@ from pyswarm.cli.service.run_options import apply_single, single_flags
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_none, omit_zero
 
+leave_data_option = click.option(
+    "--leave-data",
+    multiple=True,
+    metavar="VOLUME",
+    help="Continue although an empty volume takes the place of this one. The data is not deleted.",
+)
 share_data_option = click.option(
     "--share-data", is_flag=True, help="Continue although several replicas may write to a database's data directory."
 )

@@ -9,7 +9,7 @@ from pyswarm.cli.parsing.completion import complete_scale
 from pyswarm.cli.parsing.short_names import full_name, full_names
 from pyswarm.cli.service.arguments import service_argument, services_argument
 from pyswarm.cli.service.families import check_scalable
-from pyswarm.cli.service.flags import detach_option, quiet_progress_option, share_data_option
+from pyswarm.cli.service.flags import detach_option, leave_data_option, quiet_progress_option, share_data_option
 from pyswarm.cli.service.waiting import follow_change
 from pyswarm.cli.waiting import pass_waiting_client
 from pyswarm.client.connection import Client, path_to
@@ -94,14 +94,17 @@ def promote(client: Client, service: str, detach: bool, quiet: bool) -> None:
 @service_argument
 @detach_option
 @quiet_progress_option
+@leave_data_option
 @click.option("--if-version", type=int, hidden=True, help="Refuse if the service has another version.")
 @pass_waiting_client
-def rollback(client: Client, service: str, detach: bool, quiet: bool, if_version: int | None) -> None:
+def rollback(
+    client: Client, service: str, detach: bool, quiet: bool, leave_data: tuple[str, ...], if_version: int | None
+) -> None:
     service = full_name(client, service)
     current = client.get(path_to("/services", service), {"insertDefaults": False})
     if if_version is not None:
         current["Version"]["Index"] = if_version
-    check_update(client, current, Console(), rollback=True)
+    check_update(client, current, Console(), rollback=True, left_data=leave_data)
     send_update(client, current, Console(), rollback=True)
     click.echo(service)
     follow_change(client, current, service, detach, quiet)

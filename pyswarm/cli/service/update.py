@@ -11,7 +11,7 @@ from pyswarm.cli.service.arguments import service_argument
 from pyswarm.cli.service.change import change_spec, unmatched_removals
 from pyswarm.cli.service.consent import offer_consent
 from pyswarm.cli.service.families import check_scalable, removal_flags
-from pyswarm.cli.service.flags import share_data_option, shared_flags
+from pyswarm.cli.service.flags import leave_data_option, share_data_option, shared_flags
 from pyswarm.cli.service.lists import add_and_remove, update_lists
 from pyswarm.cli.service.networks import NETWORK, change_networks
 from pyswarm.cli.service.routes import ROUTE, ROUTE_KEY
@@ -24,7 +24,7 @@ from pyswarm.client.deployment.service_calls import check_update, send_update
 from pyswarm.client.registry_auth import headers_to_store
 from pyswarm.client.workloads import main_of
 
-_ALLOWED_WITH_ROLLBACK = frozenset({"rollback", "detach", "quiet"})
+_ALLOWED_WITH_ROLLBACK = frozenset({"rollback", "detach", "quiet", "leave_data"})
 
 
 @command(
@@ -54,6 +54,7 @@ _ALLOWED_WITH_ROLLBACK = frozenset({"rollback", "detach", "quiet"})
 @removal_flags
 @click.option("--rollback", is_flag=True, help="Rollback to previous specification.")
 @share_data_option
+@leave_data_option
 @shared_flags
 @pass_waiting_client
 def update(client: Client, /, service: str, **given: FlagValue) -> None:
@@ -74,7 +75,7 @@ def update(client: Client, /, service: str, **given: FlagValue) -> None:
         warnings.append(pin_image(client, template, headers))
     if given["route_add"]:
         offer_consent(client, [current["Spec"]])
-    check_update(client, current, Console(), rollback=given["rollback"], share_data=given["share_data"])
+    check_update(client, current, Console(), given["rollback"], given["share_data"], given["leave_data"])
     send_update(client, current, Console(), rollback=given["rollback"], headers=headers)
     for warning in filter(None, warnings):
         print_text(warning, err=True)

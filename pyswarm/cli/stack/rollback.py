@@ -4,7 +4,7 @@ import click
 
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import FlagValue, command
-from pyswarm.cli.service.flags import detach_option
+from pyswarm.cli.service.flags import detach_option, leave_data_option
 from pyswarm.cli.stack.flags import (
     accept_errors_option,
     complete_stacks,
@@ -29,6 +29,7 @@ from pyswarm.client.lookups import services_by_name
 @click.argument("release", required=False, type=click.IntRange(1, 2**31))
 @click.option("--run-jobs", is_flag=True, help="Also roll back migrations and jobs, which runs them again.")
 @click.option("--with-registry-auth", is_flag=True, help="Send registry authentication details to the nodes.")
+@leave_data_option
 @accept_errors_option
 @message_option
 @detach_option
@@ -46,6 +47,7 @@ def rollback(client: Client, /, stack: str | None, release: int | None, **given:
         rollback_on_failure=False,
         accept_errors=given["accept_errors"],
         message=given["message"],
+        leave_data=given["leave_data"],
     )
     options = with_cluster_settings(client, options, console)
     if stack and release is None and stack.isdecimal() and int(stack) and not services_by_name(client, stack):

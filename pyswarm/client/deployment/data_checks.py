@@ -39,6 +39,7 @@ def _proposal(client: Client, desired: DesiredStack, options: DeployOptions) -> 
     proposal: api.Proposal = {
         "Services": [*with_placeholder_ids(desired.services), *desired.left_alone],
         "ShareData": options.share_data,
+        "LeftData": options.leave_data,
         "Planned": options.is_safe,
         "Deployment": {
             "Stack": desired.name,

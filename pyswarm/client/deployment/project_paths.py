@@ -54,8 +54,11 @@ def converted(
     all_binds = bind_mounts(stack, name)
     binds = [bind for bind in all_binds if bind.in_project]
     sources = {absolute(path, stack.folder, stack.variables): path for path in leave_data}
-    if unknown := sources.keys() - {bind.source for bind in binds}:
-        raise InvalidArgument(f"--leave-data {sources[min(unknown)]}: no service mounts this path of the project")
+    unmounted = {sources[source] for source in sources.keys() - {bind.source for bind in binds}}
+    if unknown := unmounted - {volume["Name"] for volume in state.volumes}:
+        raise InvalidArgument(
+            f"--leave-data {min(unknown)}: no service mounts this path of the project, and no volume has this name"
+        )
     abandoned = {bind.path for bind in binds if bind.source in sources}
     kept = {bind.source for bind in all_binds if not bind.in_project}
     deployed = Deployed.of(name, state.services, state.volumes, state.paths, kept)

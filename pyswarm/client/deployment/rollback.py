@@ -87,7 +87,8 @@ def _check(
     """Report the rollback's hazards, and the outages in its plans that these do not name."""
     entries = changed_services(tried.get("Release"))
     plans = new_plans(tried, options)
-    hazards = hazards_of(client, {**release_proposal(entries), "Planned": plans is not None})
+    proposal = release_proposal(entries)
+    hazards = hazards_of(client, {**proposal, "Planned": plans is not None, "LeftData": options.leave_data})
     report(hazards, reporter.warn_once)
     if plans is None:
         return

@@ -27,12 +27,18 @@ def check_read(specs: Sequence[api.ServiceSpec]) -> Read[api.Warnings]:
 
 
 def check_update(
-    client: Client, current: api.Service, reporter: Reporter, rollback: bool = False, share_data: bool = False
+    client: Client,
+    current: api.Service,
+    reporter: Reporter,
+    rollback: bool = False,
+    share_data: bool = False,
+    left_data: Sequence[str] = (),
 ) -> None:
-    """Report what `send_update` with the same arguments would do to data. A rollback is never refused."""
+    """Report what `send_update` with the same arguments would do to data. A rollback may share data."""
     spec = current.get("PreviousSpec") if rollback else current["Spec"]
     if spec:
-        check_change(client, {"Services": [spec], "ShareData": share_data or rollback}, reporter.warn_once)
+        proposal: api.Proposal = {"Services": [spec], "ShareData": share_data or rollback, "LeftData": left_data}
+        check_change(client, proposal, reporter.warn_once)
 
 
 def send_creation(client: Client, spec: api.ServiceSpec, headers: Mapping[str, str]) -> api.Created:

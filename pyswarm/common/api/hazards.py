@@ -59,6 +59,7 @@ class Proposal(ProposedChanges, total=False):
     Planned: bool
     StartFirst: bool
     ShareData: bool
+    LeftData: Sequence[str]
     NodeSpec: NodeSpec
     Force: bool
     KeyAdded: bool

@@ -63,6 +63,7 @@ def read_proposal(view: View, body: object) -> Proposal:
         deployment=_read_deployment(fields.child("Deployment")),
         is_planned=fields.flag("Planned"),
         shares_data=fields.flag("ShareData"),
+        left_data=fields.texts("LeftData"),
         volume_commands=[_read_volume_command(view, item) for item in fields.children("Volumes")],
         adopted_paths={path: node for path, node in homes.items() if node is not None},
         updated_node=updated_node,

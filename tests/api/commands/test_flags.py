@@ -50,6 +50,7 @@ ONLY_PYSWARM = {
     "--backup-check",
     "--node-grace-period",
     "--share-data",
+    "--leave-data",
 }
 """Flags that only pyswarm or newer versions of Docker's command have."""
 RUN_FLAGS = {f"--{option.flag}{end}" for option in OPTIONS for end in ("", "-add", "-rm")} | {"--no-entrypoint"}

@@ -31,7 +31,14 @@ volumes: {data: {}, other: {}}
 RENAMED = SHOP.replace("db:", "pg:").replace("postgres:16", "docker.io/library/postgres:17")
 DATABASE = SHOP.replace(":/data", ":/var/lib/postgresql/data")
 TWO_DATABASES = DATABASE.replace("replicas: 1", "replicas: 2")
+OTHER_VOLUME = SHOP.replace("data:/", "other:/")
+LEAVE_DATA = "To continue without that data, which is not deleted, add `--leave-data shop_data`"
 FLAGS = ("--resolve-image=never", "--detach")
+
+
+def mounted_volume(cluster) -> str:
+    (service,) = cluster.store.services()
+    return service.spec.task.container.mounts[0].source
 
 
 @pytest.fixture
@@ -118,15 +125,54 @@ async def test_rollback_to_two_replicas_of_a_database_only_warns(pyswarm, stack,
     assert "WARNING: several replicas of shop_db" in (await pyswarm(*line.split())).stderr
 
 
-async def test_deployment_warns_of_a_renamed_volume_and_of_the_restart(stack, shop):
+async def test_renamed_volume_is_refused_until_its_data_is_left(stack, shop, cluster):
     assert (await stack("deploy", SHOP)).stderr == ""
     for verb in ("plan", "deploy"):
-        assert (await stack(verb, SHOP.replace("data:/", "other:/"))).stderr.splitlines() == [
-            "WARNING: volume shop_data is no longer mounted by shop_db; its data stays on w1. The service starts with "
+        refused = await stack(verb, OTHER_VOLUME)
+        assert refused.exit == 1
+        assert refused.stderr.splitlines() == [
+            "volume shop_data is no longer mounted by shop_db; its data stays on w1. The service starts with "
             "the empty volume shop_other. To keep the data, mount the old volume: in a compose file, give the volume "
-            "`name: shop_data`",
-            "WARNING: shop_db is down while it restarts, because it has only one task on volume shop_data",
+            f"`name: shop_data`. {LEAVE_DATA}",
         ]
+    assert (await stack("deploy", OTHER_VOLUME, "--leave-data=shop_dta")).exit == 1
+    assert mounted_volume(cluster) == "shop_data"
+    assert (await stack("deploy", OTHER_VOLUME, "--leave-data=shop_data")).stderr.splitlines() == [
+        "WARNING: shop_db is down while it restarts, because it has only one task on volume shop_data",
+    ]
+    assert mounted_volume(cluster) == "shop_other"
+
+
+@pytest.mark.parametrize("way", ["service update", "renamed service", "removed stack"])
+async def test_other_ways_to_an_empty_volume_are_refused_too(pyswarm, stack, shop, cluster, way):
+    async def change(*flags):
+        if way == "service update":
+            return await pyswarm.run(
+                "service", "update", "-d", "--mount-add=src=shop_other,dst=/data", *flags, "shop_db"
+            )
+        text = OTHER_VOLUME.replace("db:", "pg:") if way == "renamed service" else OTHER_VOLUME
+        return await stack("deploy", text, "--prune", *flags)
+
+    if way == "removed stack":
+        await pyswarm("stack", "rm", "shop")
+    refused = await change()
+    assert (refused.exit, LEAVE_DATA in refused.stderr) == (1, True)
+    assert (await change("--leave-data=shop_data")).exit == 0
+    assert mounted_volume(cluster) == "shop_other"
+
+
+@pytest.mark.parametrize(
+    "line", ["stack rollback -d shop", "service rollback -d shop_db", "service update -d --rollback shop_db"]
+)
+async def test_rollback_to_a_removed_volume_is_refused(pyswarm, stack, shop, agents, cluster, line):
+    await stack("deploy", OTHER_VOLUME, "--leave-data=shop_data")
+    await agents.follow_orders()
+    await cluster.control.command_volume(VolumeCommand(VolumeAction.REMOVE, "shop_data"))
+    await agents.follow_orders()
+    refused = await pyswarm.run(*line.split())
+    assert (refused.exit, "--leave-data shop_other" in refused.stderr) == (1, True)
+    await pyswarm(*line.split(), "--leave-data=shop_other")
+    assert mounted_volume(cluster) == "shop_data"
 
 
 async def test_restart_of_a_worker_that_shares_its_volume_gives_no_warning(stack, agents):
@@ -143,7 +189,7 @@ async def test_restart_of_a_worker_that_shares_its_volume_gives_no_warning(stack
 
 @pytest.mark.parametrize("ending", ["remove", "mount again"])
 async def test_renamed_volume_needs_attention_until_the_user_decides(stack, shop, agents, pyswarm, ending):
-    renamed = await stack("deploy", SHOP.replace("data:/", "other:/"), "--detach=false")
+    renamed = await stack("deploy", OTHER_VOLUME, "--detach=false", "--leave-data=shop_data")
     assert renamed.exit == 0
     await agents.follow_orders()
     for command in ("status", "explain", "service explain shop_db", "stack explain shop"):

@@ -39,7 +39,7 @@ def cluster() -> Iterator[Cluster]:
 def shop(cluster: Cluster, tmp_path: Path) -> Iterator[Shop]:
     shop = Shop(cluster, tmp_path)
     yield shop
-    shop.run("rm", "--detach=false", "shop")
+    shop.run("rm", "--volumes", "--detach=false", "shop")
 
 
 @pytest.fixture
@@ -50,7 +50,7 @@ def log(cluster: Cluster, tmp_path: Path) -> Iterator[EngineLog]:
 
 
 def database(volume: str, **keys: Any) -> dict[str, Any]:
-    """Return a service that writes to a volume. Volumes outlive the stack, so each test needs another name."""
+    """Return a service that writes to a volume."""
     return script("exec sleep 1d", volumes=[f"{volume}:/data"], init=True, **keys)
 
 

@@ -32,7 +32,7 @@ def cluster() -> Iterator[Cluster]:
 @pytest.fixture
 def shop(cluster: Cluster, tmp_path: Path) -> Iterator[Shop]:
     yield (shop := Shop(cluster, tmp_path))
-    shop.run("rm", "shop")
+    shop.run("rm", "--volumes", "shop")
 
 
 def on(node: str, replicas: int = 1) -> dict[str, Any]:

@@ -235,9 +235,9 @@ def test_volume_with_data_is_not_called_empty(cluster):
 
 @pytest.mark.parametrize(
     ("new", "expected"),
-    [(replace(mount("new"), target="/data"), "warned"), (mount(), "silent"), (mount("new"), "silent")],
+    [(replace(mount("new"), target="/data"), "refused"), (mount(), "silent"), (mount("new"), "silent")],
 )
-def test_service_that_is_renamed_with_its_volume_is_said_to_start_empty(cluster, new, expected):
+def test_service_that_is_renamed_with_its_volume_must_not_start_empty(cluster, new, expected):
     cluster.deploy(service("db", mount()))
     assert outcome(judge(cluster, "hidden", service("pg", new), removed=["db"])) == expected
 

@@ -1,7 +1,6 @@
 services:
   mysql:
     image: mariadb
-    pull_policy: missing
     volumes:
       - mysql_data:/var/lib/mysql
     restart: always

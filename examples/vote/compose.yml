@@ -18,7 +18,6 @@ services:
 
   queue:
     image: redis
-    pull_policy: missing
     command: [redis-server, --dir, /data, --appendonly, "yes", --protected-mode, "no"]
     volumes: [queue:/data]
     networks: [front]
@@ -38,7 +37,6 @@ services:
 
   db:
     image: mariadb
-    pull_policy: missing
     environment:
       MARIADB_ROOT_PASSWORD_FILE: /run/secrets/password
       MARIADB_DATABASE: votes

@@ -232,7 +232,7 @@ _OPTIONS = (
         "--moved-tags",
         type=Choice(["keep", "update"]),
         help="Under the policy safe, keep or update the image of a database or queue whose tag has moved (default: "
-        "follow its pull_policy, else ask at a terminal, else update).",
+        "keep, unless its pull_policy asks for newer images).",
     ),
     *_SOURCE_OPTIONS,
     click.option(

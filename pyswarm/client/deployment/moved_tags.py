@@ -19,12 +19,11 @@ from pyswarm.client.stopping import is_job
 from pyswarm.client.texts.releases import changed_services
 from pyswarm.common import api
 
-_KEEPING_POLICIES = ("missing", "if_not_present")
-_HOW_TO_KEEP = "To keep the present image, set `pull_policy: missing`, or pass `--moved-tags keep`"
+_KEEPING_POLICIES = ("", "missing", "if_not_present")
 
 
 def keep_chosen_images(desired: DesiredStack, existing: Mapping[str, api.Service], options: DeployOptions) -> list[str]:
-    """Write the digests that the flag or the file keeps into `desired`, and return a note for each."""
+    """Write the digests that stay into `desired`, and return a note for each."""
     policies = _pull_policies(desired)
     notes = []
     for name, spec in _moved_stores(desired, existing, options).items():
@@ -44,22 +43,17 @@ def choose_images(
 ) -> list[str]:
     """Write the digests that stay into `desired`, and warn of the others. The images must be resolved.
 
-    The flag decides, else the file, else the user. Return a note for each image that the flag or the file keeps.
+    An image stays unless the flag or the file asks for the newer one. Return a note for each image that stays.
     """
     notes = keep_chosen_images(desired, existing, options)
     # A job with such an image is a client, and has nothing to restart.
     updated = {name: spec for name, spec in _moved_stores(desired, existing, options).items() if not is_job(spec)}
     if not updated:
         return notes
-    policies = _pull_policies(desired)
     without_updates = _with_present_images(desired, existing, updated)
     tried = send_release(client, without_updates, headers, options, reporter, is_dry_run=True)
-    for name, spec in updated.items():
-        is_chosen = bool(options.moved_tags or policies[name])
-        warning = _warning(spec, tried)
-        reporter.warn(warning if is_chosen else f"{warning}. {_HOW_TO_KEEP}")
-        if not is_chosen and options.ask is not None and options.ask(f"Keep the present image of {name}?"):
-            keep_pinned_image(existing[name]["Spec"], spec)
+    for spec in updated.values():
+        reporter.warn(_warning(spec, tried))
     return notes
 
 
@@ -73,7 +67,7 @@ def _moved_stores(
 
 
 def _pull_policies(desired: DesiredStack) -> dict[str, str]:
-    """Return what the files say, by service name. In a spec, `missing` looks like no policy."""
+    """Return what the files say, by service name; empty if they state no policy."""
     tables = desired.source.services
     return {service_name(desired.name, key): Section(tables[key], "").text("pull_policy") for key in tables}
 

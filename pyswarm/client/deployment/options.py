@@ -17,7 +17,7 @@ class DeployOptions(NamedTuple):
     resolve_image: Literal["always", "changed", "never"] = "always"
     """When to read an image's digest from its registry."""
     moved_tags: Literal["keep", "update"] | None = None
-    """Whether databases and queues get the newer images of their tags; None if the files or the user decide."""
+    """Whether databases and queues get the newer images of their tags; None if the files decide."""
     ask: Callable[[str], bool] | None = None
     """Asks the user a question whose default is yes; None if nobody can respond."""
     with_registry_auth: bool = False

@@ -1,15 +1,12 @@
 """What `deploy` and `plan` do when the tag of a database has moved."""
 
 import json
-import os
 from pathlib import Path
 
 import pytest
 
-from tests.support.commands.pyswarm_cli import COMMAND, on_a_terminal
-
 ONLY_CAUSE = "! shop_db restarts only because the registry has a newer image for postgres:17"
-QUESTION = "Keep the present image of shop_db?"
+UPDATE = "--moved-tags=update"
 
 
 class Shop:
@@ -42,28 +39,31 @@ async def shop(pyswarm, cluster, engine, tmp_path: Path) -> Shop:
     return shop
 
 
-async def test_script_gets_the_newer_image_and_the_cause(shop: Shop, pyswarm):
-    assert ONLY_CAUSE in (await pyswarm.run("stack", "plan", *shop.arguments)).stderr
-    errors = (await pyswarm("stack", "deploy", *shop.arguments)).stderr
-    assert (ONLY_CAUSE in errors, QUESTION in errors, "web:1" in errors) == (True, False, False)
+async def test_update_names_the_tag_as_its_cause(shop: Shop, pyswarm):
+    assert ONLY_CAUSE in (await pyswarm.run("stack", "plan", UPDATE, *shop.arguments)).stderr
+    errors = (await pyswarm("stack", "deploy", UPDATE, *shop.arguments)).stderr
+    assert (ONLY_CAUSE in errors, "web:1" in errors) == (True, False)
     assert shop.digit() == "2"
 
 
 async def test_tag_is_not_called_the_only_cause_beside_another_change(shop: Shop, pyswarm):
     shop.write(environment={"A": "b"})
-    errors = (await pyswarm("stack", "deploy", *shop.arguments)).stderr
+    errors = (await pyswarm("stack", "deploy", UPDATE, *shop.arguments)).stderr
     assert "! shop_db also changes its image, because the registry has a newer image" in errors
 
 
 @pytest.mark.parametrize(
     ("db", "flags", "digit"),
     [
-        ({}, ["--moved-tags=keep"], "1"),
+        ({}, [], "1"),
+        ({"environment": {"A": "b"}}, [], "1"),
         ({"pull_policy": "missing"}, [], "1"),
-        ({"pull_policy": "if_not_present", "environment": {"A": "b"}}, [], "1"),
-        ({"pull_policy": "missing", "image": "postgres:18"}, [], "2"),
-        ({"pull_policy": "missing"}, ["--moved-tags=update"], "2"),
-        ({"pull_policy": "missing"}, ["--release-policy=swarm"], "2"),
+        ({"pull_policy": "if_not_present"}, [], "1"),
+        ({"pull_policy": "always"}, [], "2"),
+        ({"pull_policy": "always"}, ["--moved-tags=keep"], "1"),
+        ({"pull_policy": "missing"}, [UPDATE], "2"),
+        ({"image": "postgres:18"}, [], "2"),
+        ({}, ["--release-policy=swarm"], "2"),
     ],
 )
 async def test_file_and_flag_choose_the_image(shop: Shop, pyswarm, db, flags, digit: str):
@@ -73,30 +73,13 @@ async def test_file_and_flag_choose_the_image(shop: Shop, pyswarm, db, flags, di
 
 
 async def test_plan_mentions_the_newer_image_that_is_not_taken(shop: Shop, pyswarm):
-    shop.write(pull_policy="missing")
     assert "newer image" not in (await pyswarm("stack", "deploy", *shop.arguments)).stderr
     plan = await pyswarm("stack", "plan", *shop.arguments)
     assert plan.stdout == "No changes.\n"
     assert "note: shop_db keeps its image, although the registry has a newer image for postgres:17" in plan.stderr
 
 
-@pytest.mark.parametrize(("keys", "digit"), [(b"\n", "1"), (b"n\n", "2")])
-async def test_person_at_a_terminal_is_asked(shop: Shop, pyswarm, keys: bytes, digit: str):
+async def test_terminal_keeps_the_image_without_a_question(shop: Shop, pyswarm):
     async with pyswarm.on_a_terminal("stack", "deploy", *shop.arguments) as terminal:
-        await terminal.shows(QUESTION)
-        terminal.press(keys)
         assert await terminal.ended() == 0
-    assert shop.digit() == digit
-
-
-@pytest.mark.parametrize(
-    ("variables", "flags", "db"),
-    [({"CI": "true"}, [], {}), ({}, ["--moved-tags=update"], {}), ({}, [], {"pull_policy": "always"})],
-)
-async def test_no_question_in_ci_or_after_a_choice(shop: Shop, socket_path: Path, variables, flags, db):
-    shop.write(**db)
-    environment = {"PATH": os.environ["PATH"], "PYSWARM_HOST": f"unix://{socket_path}", "HOME": str(socket_path.parent)}
-    command = [*COMMAND, "stack", "deploy", *shop.arguments, *flags]
-    async with on_a_terminal(command, environment | variables) as terminal:
-        assert await terminal.ended() == 0
-    assert (QUESTION in terminal.text, shop.digit()) == (False, "2")
+    assert (shop.digit(), shop.digit("web")) == ("1", "2")

@@ -39,7 +39,6 @@ def for_swarm(file: Path) -> dict[str, Any]:
     project["services"] = {name: item for name, item in project["services"].items() if "x-cron" not in item}
     for service in project["services"].values():
         service.pop("depends_on", None)
-        service.pop("pull_policy", None)
         service["deploy"] = {**service.get("deploy", {}), "endpoint_mode": "dnsrr"}
         if "ports" in service:
             published, target = map(int, service["ports"][0].split(":"))

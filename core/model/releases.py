@@ -23,7 +23,7 @@ class Origin:
 
 @dataclass(frozen=True, slots=True)
 class ReleaseInputs:
-    """Says what a deployment has read. Paths begin at the project's folder; files outside it have only their names."""
+    """Says what a deployment has read. Paths begin at the project's folder; files outside it are `.../NAME`."""
 
     files: tuple[str, ...] = ()
     profiles: tuple[str, ...] = ()

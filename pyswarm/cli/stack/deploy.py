@@ -1,7 +1,5 @@
 """`stack deploy`, and its short form `deploy`."""
 
-import os
-import sys
 from collections.abc import Mapping
 from functools import partial
 
@@ -27,7 +25,6 @@ from pyswarm.cli.waiting import pass_waiting_client
 from pyswarm.client.compose.hidden_values import hiding
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.connection import Client
-from pyswarm.client.deployment.checkout import is_in_ci
 from pyswarm.client.deployment.data_checks import data_reads
 from pyswarm.client.deployment.deploy import deploy_stack, prepare_deployment
 from pyswarm.client.deployment.desired import DesiredStack, desired_stack
@@ -76,7 +73,7 @@ def _deploy(client: Client, stack: str, given: Mapping[str, FlagValue]) -> None:
         prefetch_stack(client, stack, "deploy")
         options = with_cluster_settings(client, options, console)
         stored = variables_for(client, stack, console, intent="deploy")
-        files = read_stack(given, stack, wanted=options.services, stored=stored, piped=piped)
+        files = read_stack(given, stack, wanted=options.services, stored=stored, piped=piped, client=client)
         with hiding(files.hidden):
             desired = _checked_stack(client, stack, files, options, console)
             offer_consent(client, desired.services)
@@ -101,11 +98,9 @@ def _checked_stack(client: Client, stack: str, files: Stack, options: DeployOpti
 
 
 def _with_defaults(options: DeployOptions, desired: DesiredStack, detach: bool | None) -> DeployOptions:
-    """Return `options` with the decisions whether the command waits, and whether it asks questions."""
+    """Return `options` with the decision whether the command waits."""
     if detach is None and (options.is_safe or has_routes(desired.services)):
         options = options._replace(wait=True)
     if not options.wait and detach is None:
         click.echo(_IN_BACKGROUND, err=True)
-    if sys.stdin.isatty() and sys.stderr.isatty() and not is_in_ci(os.environ):
-        options = options._replace(ask=partial(click.confirm, default=True, err=True))
     return options

@@ -22,9 +22,13 @@ from pyswarm.client.compose.names import service_name
 from pyswarm.client.compose.repeats import once_each
 from pyswarm.client.compose.unsupported import check
 from pyswarm.client.connection import ApiPath, Client
+from pyswarm.client.deployment.last_inputs import FileChoice, with_last_inputs
 from pyswarm.client.deployment.options import DeployOptions
+from pyswarm.client.deployment.overwrites import release_with_inputs
+from pyswarm.client.deployment.releases import releases_read
 from pyswarm.client.inputs.files import MAX_PROJECT_FILE, read_all
 from pyswarm.client.lookups import objects_of
+from pyswarm.client.texts.releases import inputs_text
 from pyswarm.common import api
 
 complete_stacks = complete_names(
@@ -86,7 +90,8 @@ def files_options(command: F) -> F:
         "files",
         multiple=True,
         type=click.Path(),
-        help='Path to a Compose file, or "-" for stdin (default: $COMPOSE_FILE, or compose.yaml and its override).',
+        help='Path to a Compose file, or "-" for stdin (default: $COMPOSE_FILE, else the files that the last release '
+        "named, else compose.yaml and its override).",
     )
     profiles = click.option("--profile", "profiles", multiple=True, help="Include services with this profile.")
     env_files = click.option(
@@ -111,25 +116,32 @@ def read_stack(
     wanted: Collection[str] = (),
     stored: Mapping[str, str] | None = None,
     piped: str | None = None,
+    client: Client | None = None,
 ) -> Stack:
     """Return the stack for the values of the flags that `files_options` adds. Print warnings to standard error.
 
     The services `wanted`, with short or full names, activate their profiles. `stored` has the cluster's variables.
-    `piped` is the result of `read_piped`, if the caller has it already.
+    `piped` is the result of `read_piped`, if the caller has it already. With `client`, the stack's last release fills
+    in the files and profiles that are not named.
     """
+    named = FileChoice(_paths(given), given["profiles"], given["env_files"], given["project_directory"] or "")
+    last = release_with_inputs(client.ask(releases_read(name))) if client and not named.paths else None
+    chosen = with_last_inputs(named, last, os.environ, stored or {}) if last else named
     stack = load(
-        _paths(given),
+        chosen.paths,
         os.environ,
         read_piped(given) if piped is None else piped,
-        given["profiles"],
+        chosen.profiles,
         interpolate,
         name=name,
-        directory=given["project_directory"] or "",
-        env_files=given["env_files"],
+        directory=chosen.directory,
+        env_files=chosen.env_files,
         wanted={*wanted, *(service_name(name, key) for key in wanted)},
         stored=stored,
         shows_values=bool(given.get("show_values")),
     )
+    if last and chosen != named:
+        print_text(f"note: following release {last['Number']}: {inputs_text(stack.inputs)}", err=True)
     with hiding(stack.hidden):
         warnings = [hidden_in_warning(warning, stack.hidden) for warning in (*stack.warnings, *check(stack))]
     for warning in once_each(warnings):

@@ -85,7 +85,7 @@ def _print_plan(client: Client, stack: str, given: Mapping[str, FlagValue]) -> b
         _print_errors_of_files(given, stack, options.services, piped)
         raise
     stored = variables_for(client, stack, console, intent="dry-run")
-    files = read_stack(given, stack, wanted=options.services, stored=stored, piped=piped)
+    files = read_stack(given, stack, wanted=options.services, stored=stored, piped=piped, client=client)
     warn_of_mistaken_stack(client, files)
     with hiding(files.hidden):
         desired = desired_stack(client, files, stack, options, console, "dry-run", partial(data_reads, client, options))

@@ -23,7 +23,7 @@ from pyswarm.client.texts.releases import (
     cause_of,
     changed_services,
     commit_of,
-    inputs_of,
+    inputs_text,
     message_of,
 )
 from pyswarm.client.texts.watch import evidence_block, evidence_text, worse_note
@@ -80,7 +80,7 @@ def _row(release: api.Release) -> Row:
         Cause=cause_of(release["Cause"]) if "Cause" in release else "",
         Evidence=evidence_text(release),
         KeptWorse="yes" if release.get("KeptWorse") else "",
-        Inputs=inputs_of(release),
+        Inputs=inputs_text(release["Inputs"]) if "Inputs" in release else "",
     )
 
 

@@ -79,7 +79,7 @@ def _find_spec(client: Client, service: str, given: Mapping[str, FlagValue]) -> 
             warn_of_undone_version(client, stack, spec["Name"], Console())
             return spec, registry_headers(client, image_of(spec), options.with_registry_auth, Console())
         raise NotFound(f"the stack {stack} has no deployed service {service}: to run it from the files, add --build")
-    source = read_stack(given, stack, wanted=[service], stored=stored_variables(client, stack))
+    source = read_stack(given, stack, wanted=[service], stored=stored_variables(client, stack), client=client)
     for key in (key for key in source.services if service_name(stack, key) in names):
         with hiding(source.hidden):
             return spec_from_files(client, source, key, options, Console())

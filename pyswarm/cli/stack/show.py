@@ -68,9 +68,9 @@ def ps(client: Client, /, names: tuple[str, ...], filters: tuple[tuple[str, str]
 @command("config", "Output the final config file, after doing merges and interpolations.")
 @files_options
 @click.option("--skip-interpolation", is_flag=True, help="Skip interpolation and output only merged config.")
-@click.option("--stack", "name", default="", help="Use the variables that the cluster stores for this stack.")
+@click.option("--stack", "name", default="", help="Use this stack's stored variables, and its release's files.")
 @click.pass_obj
 def config(client: Client, /, name: str, skip_interpolation: bool, **given: FlagValue) -> None:
     stored = stored_variables(client, name) if name else None
-    stack = read_stack(given, name, interpolate=not skip_interpolation, stored=stored)
+    stack = read_stack(given, name, interpolate=not skip_interpolation, stored=stored, client=client if name else None)
     click.echo(compose_file(stack, escape=not skip_interpolation), nl=False)

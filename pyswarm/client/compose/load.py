@@ -14,7 +14,7 @@ from pyswarm.client.compose.environment import Resolver
 from pyswarm.client.compose.hidden_values import hiding
 from pyswarm.client.compose.interpolation import Use
 from pyswarm.client.compose.names import service_name
-from pyswarm.client.compose.project import Project, Source, find_project
+from pyswarm.client.compose.project import PROFILES, Project, Source, find_project
 from pyswarm.client.compose.reader import SECTIONS, Reader, shown
 from pyswarm.client.compose.routes import pages_of_routes, secrets_of_routes
 from pyswarm.client.compose.section import Section
@@ -25,8 +25,6 @@ from pyswarm.client.compose.templates import escape_foreign_templates
 from pyswarm.common import api
 
 __all__ = ["SECTIONS", "Stack", "load", "project_name"]
-
-_PROFILES = "COMPOSE_PROFILES"
 
 
 @dataclass
@@ -144,9 +142,11 @@ def project_name(paths: Sequence[str], environment: Mapping[str, str], directory
 
 def _inputs_of(project: Project, profiles: set[str]) -> api.ReleaseInputs:
     def portable(path: str) -> str:
-        """Return a name that is the same in each clone."""
+        """Return a name that is the same in each clone. That of a file outside matches no file of the project."""
+        if path == "-":
+            return path
         full = Path(os.path.realpath(os.path.dirname(path)), os.path.basename(path))
-        name = full.relative_to(project.folder) if full.is_relative_to(project.folder) else full.name
+        name = full.relative_to(project.folder) if full.is_relative_to(project.folder) else Path("...", full.name)
         return os.fsencode(name).decode(errors="replace")
 
     return api.ReleaseInputs(
@@ -173,7 +173,7 @@ def _unset_variables(places: Mapping[str, Place], is_stored: bool) -> Iterator[s
 def _profiles(given: Iterable[str], environment: Mapping[str, str], variables: Mapping[str, str]) -> set[str]:
     """Return the chosen profiles. The flags replace those in `.env`, and add to those in the environment."""
     chosen = set(given)
-    listed = (environment if chosen else variables).get(_PROFILES, "")
+    listed = (environment if chosen else variables).get(PROFILES, "")
     return chosen | {profile.strip() for profile in listed.split(",")}
 
 

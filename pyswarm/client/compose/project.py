@@ -13,7 +13,8 @@ from pyswarm.client.compose.readings import Readings
 from pyswarm.client.compose.stored import NOT_INTERPOLATED, StoredVariables, require_inside
 from pyswarm.client.inputs.files import MAX_PROJECT_FILE, read_text
 
-_FILES = "COMPOSE_FILE"
+FILES = "COMPOSE_FILE"
+PROFILES = "COMPOSE_PROFILES"
 
 
 class Project(NamedTuple):
@@ -51,12 +52,11 @@ def find_project(
     """
     if directory and not os.path.isdir(directory):
         raise InvalidArgument(f"the project directory {directory} is not a folder")
-    env_files = env_files or list(filter(None, environment.get("COMPOSE_ENV_FILES", "").split(",")))
-    is_disabled = environment.get("COMPOSE_DISABLE_ENV_FILE", "").lower() in ("1", "t", "true")
-    has_default = not (env_files or stored or is_disabled)
+    env_files = named_env_files(env_files, environment)
+    has_default = not (env_files or stored or is_dot_env_disabled(environment))
     variables = with_env_files(environment, env_files, warnings)
     folder = _real(directory) if directory or not paths else _folder_of(paths[0], warnings)
-    project = Project(paths, folder, variables, env_files, bool(paths or env_files or variables.get(_FILES)))
+    project = Project(paths, folder, variables, env_files, bool(paths or env_files or variables.get(FILES)))
     if stored:
         warnings += _overrides(stored, environment, variables)
         return _with_stored(project, stored, bool(directory), warnings)
@@ -68,8 +68,16 @@ def find_project(
     return project
 
 
+def named_env_files(given: Sequence[str], environment: Mapping[str, str]) -> Sequence[str]:
+    return given or list(filter(None, environment.get("COMPOSE_ENV_FILES", "").split(",")))
+
+
+def is_dot_env_disabled(environment: Mapping[str, str]) -> bool:
+    return environment.get("COMPOSE_DISABLE_ENV_FILE", "").lower() in ("1", "t", "true")
+
+
 def _listed_files(variables: Mapping[str, str]) -> list[str]:
-    listed = variables.get(_FILES, "").split(variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep)
+    listed = variables.get(FILES, "").split(variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep)
     return list(filter(None, listed))
 
 
@@ -94,11 +102,11 @@ def _with_stored(project: Project, stored: Mapping[str, str], keeps_folder: bool
     root = project.folder
     with suppress(NoProject):
         root = _with_files(project, listed, keeps_folder, []).folder
-    if not project.paths and _FILES not in own:
+    if not project.paths and FILES not in own:
         # With ./ in front, the name - does not mean standard input.
         listed = [os.path.join(os.path.relpath(root), path) for path in _listed_files(stored)]
         for path in listed:
-            require_inside(root, path, _FILES)
+            require_inside(root, path, FILES)
     project = _with_files(project, listed, keeps_folder, warnings)
     if _dot_env_in(root) and not project.env_files:
         warnings.append("using the stack's stored variables, not .env")

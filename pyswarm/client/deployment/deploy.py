@@ -53,7 +53,7 @@ def prepare_deployment(client: Client, desired: DesiredStack, options: DeployOpt
     )
     choose_images(client, desired, before, headers, options, reporter)
     _warn_of_rights(desired, before, reporter)
-    warn_of_overwrites(client, desired, before, options, reporter)
+    warn_of_overwrites(client, desired, before, reporter)
     tried = None
     if options.is_safe:
         tried = send_release(client, desired, headers, options, reporter, is_dry_run=True, intent="deploy")

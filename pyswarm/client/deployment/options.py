@@ -1,6 +1,5 @@
 """The choices of a deployment."""
 
-from collections.abc import Callable
 from typing import Literal, NamedTuple
 
 from core.clock import SECOND
@@ -18,8 +17,6 @@ class DeployOptions(NamedTuple):
     """When to read an image's digest from its registry."""
     moved_tags: Literal["keep", "update"] | None = None
     """Whether databases and queues get the newer images of their tags; None if the files decide."""
-    ask: Callable[[str], bool] | None = None
-    """Asks the user a question whose default is yes; None if nobody can respond."""
     with_registry_auth: bool = False
     """Whether to send the credentials that `docker login` has saved."""
     wait: bool = False

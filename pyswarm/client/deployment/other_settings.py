@@ -18,14 +18,6 @@ def other_inputs(release: api.Release, inputs: api.ReleaseInputs) -> Iterator[st
             yield f"this deployment has other {kind} than release {release['Number']}: {difference}"
 
 
-def may_lack_flags(before: api.ReleaseInputs, after: api.ReleaseInputs) -> bool:
-    """Return whether the earlier deployment named its files, and this one takes others that its folder has."""
-    if after["NamedFiles"] or not before["NamedFiles"]:
-        return False
-    has_other_variables = before["EnvFiles"] != after["EnvFiles"] and not after["StoredVariables"]
-    return before["Files"] != after["Files"] or has_other_variables
-
-
 def suspicious_changes(current: api.ServiceSpec | None, desired: api.ServiceSpec) -> Iterator[str]:
     """Yield a warning for each port of a database that becomes public, and for variables that become empty."""
     name = desired["Name"]

@@ -7,11 +7,9 @@ from core.settings.releases import State
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.deployment.checkout import is_older_than
 from pyswarm.client.deployment.desired import DesiredStack
-from pyswarm.client.deployment.options import DeployOptions
-from pyswarm.client.deployment.other_settings import may_lack_flags, other_inputs, suspicious_changes
-from pyswarm.client.deployment.releases import NOTHING_CHANGED, path_of, releases_read
+from pyswarm.client.deployment.other_settings import other_inputs, suspicious_changes
+from pyswarm.client.deployment.releases import path_of, releases_read
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.errors import OperationFailed
 from pyswarm.client.lookups import specs_of
 from pyswarm.client.texts.releases import commit_of
 from pyswarm.common import api
@@ -20,13 +18,9 @@ _UNDONE = (State.REVERTED, State.SUPERSEDED)
 
 
 def warn_of_overwrites(
-    client: Client,
-    desired: DesiredStack,
-    existing: Mapping[str, api.Service],
-    options: DeployOptions,
-    reporter: Reporter,
+    client: Client, desired: DesiredStack, existing: Mapping[str, api.Service], reporter: Reporter
 ) -> None:
-    """Warn, and ask if flags may be missing. `existing` has the stack's services by name. Raises OperationFailed."""
+    """Report the warnings. `existing` has the stack's services by name."""
     if not existing:
         return
     listed = client.ask(releases_read(desired.name))
@@ -41,22 +35,18 @@ def warn_of_overwrites(
     for spec in desired.services:
         for warning in suspicious_changes(specs.get(spec["Name"]), spec):
             reporter.warn(f"WARNING: {warning}")
-    if "Inputs" in listed[0] and listed[0]["State"] == State.SUCCEEDED:
-        source = listed[0]  # a deployment without changes has left its inputs in a restart or rollback
-    if "Inputs" in source:
-        _check_inputs(desired.source.inputs, source, options, reporter)
+    if last := release_with_inputs(listed):
+        for warning in other_inputs(last, desired.source.inputs):
+            reporter.warn(f"WARNING: {warning}")
 
 
-def _check_inputs(inputs: api.ReleaseInputs, source: api.Release, options: DeployOptions, reporter: Reporter) -> None:
-    for warning in other_inputs(source, inputs):
-        reporter.warn(f"WARNING: {warning}")
-    if options.ask is None or not may_lack_flags(source["Inputs"], inputs):
-        return
-    if options.ask(f"Release {source['Number']} named its files, and this command does not. Cancel the deployment?"):
-        raise OperationFailed(
-            f"{NOTHING_CHANGED} Name the files with -c and --env-file, or store COMPOSE_FILE and the other variables "
-            "with `pyswarm env import`."
-        )
+def release_with_inputs(listed: Sequence[api.Release]) -> api.Release | None:
+    """Return the release whose inputs have led to the present specs, or else the newest one that has inputs."""
+    # A deployment without changes leaves its inputs in a restart or rollback.
+    kept = (item for item in listed if item["State"] != State.REVERTED)
+    newest = next((item for item in kept if "Inputs" in item or not item.get("IsRestart")), None)
+    source = _source_of_present_state([item for item in listed if not item.get("IsRestart")])
+    return next((item for item in (newest, source, *listed) if item and "Inputs" in item), None)
 
 
 def _warn_of_older_commit(desired: DesiredStack, source: api.Release, reporter: Reporter) -> None:

@@ -52,7 +52,7 @@ def plan_stack(
     """Return lines with the changes that `deploy_stack` would make with the same arguments. Change nothing."""
     check_data(client, desired, options, reporter)
     existing = services_by_name(client, desired.name)
-    warn_of_overwrites(client, desired, existing, options, reporter)
+    warn_of_overwrites(client, desired, existing, reporter)
     builds = StackBuilds(client, desired, options, reporter)
     needed_builds = builds.plan()
     known = [item for item in desired.services if item["Name"] in existing]

@@ -274,7 +274,6 @@ def input_texts(inputs: api.ReleaseInputs) -> dict[str, str]:
     }
 
 
-def inputs_of(release: api.Release) -> str:
-    """Return what the release has read, in one line; empty if it has recorded nothing."""
-    texts = input_texts(release["Inputs"]) if "Inputs" in release else {}
-    return "; ".join(f"{kind}: {text}" for kind, text in texts.items())
+def inputs_text(inputs: api.ReleaseInputs) -> str:
+    """Return what a deployment has read, in one line."""
+    return "; ".join(f"{kind}: {text}" for kind, text in input_texts(inputs).items())

@@ -1,4 +1,4 @@
-"""A stack's stored variables take the place of `.env`, and a deployment with other settings warns first."""
+"""A stack's stored variables take the place of `.env`, and a deployment keeps production's settings."""
 
 import asyncio
 import json
@@ -14,6 +14,7 @@ from manager.state.backup import read_copy, write_copy
 
 FLAGS = ("--resolve-image=never", "--detach")
 PRODUCTION = ("-c", "compose.yaml", "-c", "prod.yaml", "--env-file", "prod.env")
+LAPTOP = ("-c", "compose.yaml", "-c", "compose.override.yaml")
 FILES = {
     "compose.yaml": """
 services:
@@ -146,11 +147,11 @@ async def test_variables_are_in_backups_and_outlive_the_stack(pyswarm, cluster) 
     assert not list(cluster.store.all(Environment))
 
 
-async def test_script_with_the_laptops_files_is_warned_and_goes_on(pyswarm, cluster) -> None:
+async def test_other_named_files_are_deployed_with_a_warning(pyswarm, cluster) -> None:
     await pyswarm("deploy", *FLAGS, *PRODUCTION)
     assert "WARNING" not in (await pyswarm("stack", "plan", *FLAGS, *PRODUCTION)).stderr
     for command in ("plan", "deploy"):
-        warnings = (await pyswarm.run("stack", command, *FLAGS, "--profile=jobs")).stderr
+        warnings = (await pyswarm.run("stack", command, *FLAGS, *LAPTOP, "--profile=jobs")).stderr
         assert "compose.yaml, compose.override.yaml instead of compose.yaml, prod.yaml" in warnings
         assert "jobs instead of none" in warnings
         assert ".env instead of prod.env" in warnings
@@ -160,14 +161,101 @@ async def test_script_with_the_laptops_files_is_warned_and_goes_on(pyswarm, clus
     assert first["Inputs"] == "files: compose.yaml, prod.yaml; profiles: none; variables: prod.env"
 
 
-@pytest.mark.parametrize(("keys", "code", "replicas"), [(b"\n", 1, 2), (b"n\n", 0, 1)])
-async def test_person_who_names_no_files_is_asked(pyswarm, cluster, keys: bytes, code: int, replicas: int) -> None:
+async def test_commands_without_flags_take_what_the_last_release_named(pyswarm, cluster, project, monkeypatch) -> None:
+    await pyswarm("deploy", *FLAGS, *PRODUCTION, "--profile=jobs")
+    deployed = [spec_of(cluster, key) for key in ("web", "db", "worker")]
+    for folder in (project, project / "src"):
+        monkeypatch.chdir(folder)
+        assert (await pyswarm("plan", *FLAGS, "--prune")).lines == ["No changes."]
+        assert "replicas: 2" in (await pyswarm("stack", "config", "--stack=shop")).stdout
+        errors = (await pyswarm("deploy", *FLAGS, "--prune")).stderr
+        assert "following release 1: files: compose.yaml, prod.yaml; profiles: jobs; variables: prod.env" in errors
+        assert "WARNING" not in errors
+    async with pyswarm.on_a_terminal("deploy", *FLAGS, "--prune") as terminal:
+        assert await terminal.ended() == 0
+    assert [spec_of(cluster, key) for key in ("web", "db", "worker")] == deployed
+
+
+async def test_named_files_outlast_a_restart_and_the_stack_until_others_are_named(pyswarm, cluster) -> None:
     await pyswarm("deploy", *FLAGS, *PRODUCTION)
-    async with pyswarm.on_a_terminal("deploy", *FLAGS) as terminal:
-        await terminal.shows("Cancel the deployment?")
-        terminal.press(keys)
-        assert await terminal.ended() == code
-    assert (spec_of(cluster, "web").replicas or 1) == replicas
+    for command in (("restart", "db"), ("stack", "rm", "shop")):
+        await pyswarm(*command)
+        await pyswarm("deploy", *FLAGS)
+        assert spec_of(cluster, "web").replicas == 2
+    await pyswarm("deploy", *FLAGS, *LAPTOP)
+    assert (await pyswarm("plan", *FLAGS)).lines == ["No changes."]
+
+
+@pytest.mark.parametrize(
+    ("flags", "variables", "inputs"),
+    [
+        (["--profile="], {}, "compose.yaml, prod.yaml; profiles: none; variables: prod.env"),
+        ([], {"COMPOSE_PROFILES": "other"}, "compose.yaml, prod.yaml; profiles: other; variables: prod.env"),
+        (["--env-file=.env"], {}, "compose.yaml, prod.yaml; profiles: jobs; variables: .env"),
+        ([], {"COMPOSE_ENV_FILES": ".env"}, "compose.yaml, prod.yaml; profiles: jobs; variables: .env"),
+        ([], {"COMPOSE_FILE": "compose.yaml"}, "compose.yaml; profiles: none; variables: .env"),
+    ],
+)
+async def test_flags_and_the_shell_replace_what_the_last_release_named(pyswarm, project, flags, variables, inputs):
+    await pyswarm("deploy", *FLAGS, *PRODUCTION, "--profile=jobs")
+    (project / "compose.yaml").write_text(FILES["compose.yaml"].replace("image: db", "image: new"))
+    assert (await pyswarm.run("deploy", *FLAGS, *flags, environment=variables)).exit == 0
+    newest = json.loads((await pyswarm("stack", "releases", "--format=json")).lines[0])
+    assert newest["Inputs"] == f"files: {inputs}"
+
+
+async def test_laptops_dot_env_does_not_choose_the_files_or_profiles_after_they_were_named(pyswarm, project) -> None:
+    await pyswarm("deploy", *FLAGS, "-c", "compose.yaml", "-c", "prod.yaml")
+    (project / ".env").write_text(FILES[".env"] + "COMPOSE_FILE=compose.yaml\nCOMPOSE_PROFILES=jobs\n")
+    assert (await pyswarm("plan", *FLAGS)).lines == ["No changes."]
+
+
+@pytest.mark.parametrize(
+    ("flags", "removed"),
+    [
+        (PRODUCTION, "prod.yaml"),
+        (PRODUCTION, "prod.env"),
+        (PRODUCTION[:4], ".env"),
+        (("-c", "compose.yaml", "--env-file", "../.env"), ""),
+        (("-c", "compose.yaml", "-c", "../prod.yaml"), ""),
+        (("-c", "-"), ""),
+    ],
+)
+async def test_deployment_is_refused_if_the_project_lacks_a_named_file(pyswarm, cluster, project, flags, removed):
+    (project.parent / ".env").write_text(FILES["prod.env"])
+    (project.parent / "prod.yaml").write_text(FILES["prod.yaml"])
+    await pyswarm("stack", "deploy", *FLAGS, *flags, "shop", stdin=FILES["compose.yaml"])
+    deployed = spec_of(cluster, "web")
+    if removed:
+        (project / removed).unlink()
+    refused = await pyswarm.run("deploy", *FLAGS)
+    assert (refused.exit, "name the files with -c" in refused.stderr) == (1, True), refused.stderr
+    assert spec_of(cluster, "web") == deployed
+
+
+async def test_deployment_is_refused_if_the_named_files_were_read_without_a_dot_env(pyswarm) -> None:
+    variables = {"COMPOSE_DISABLE_ENV_FILE": "1", "TOKEN": "of the pipeline"}
+    for flags in (PRODUCTION[:4], ()):
+        assert (await pyswarm.run("deploy", *FLAGS, *flags, environment=variables)).exit == 0
+    refused = await pyswarm.run("deploy", *FLAGS)
+    assert (refused.exit, "name the files with -c" in refused.stderr) == (1, True), refused.stderr
+
+
+async def test_release_cannot_choose_a_file_outside_the_project(pyswarm, project) -> None:
+    await pyswarm("deploy", *FLAGS, *PRODUCTION)
+    (project / "prod.env").rename(project.parent / "private.env")
+    (project / "prod.env").symlink_to(project.parent / "private.env")
+    refused = await pyswarm.run("deploy", *FLAGS)
+    assert (refused.exit, "name the files with -c" in refused.stderr) == (1, True), refused.stderr
+
+
+async def test_stored_variables_replace_the_env_file_that_was_named(pyswarm, project) -> None:
+    await pyswarm("deploy", *FLAGS, *PRODUCTION)
+    await pyswarm("env", "import", "prod.env")
+    (project / "prod.env").unlink()
+    assert (await pyswarm("plan", *FLAGS)).lines == ["No changes."]
+    await pyswarm("env", "set", "COMPOSE_FILE=compose.yaml")
+    assert "Replicas: 2 -> 1" in (await pyswarm.run("plan", *FLAGS)).stdout
 
 
 async def test_commands_that_deploy_or_delete_name_one_of_several_clusters(pyswarm, tmp_path) -> None:

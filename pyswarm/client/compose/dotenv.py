@@ -11,7 +11,7 @@ Messages name a line by its number, because its text may be secret.
 
 import re
 from collections import ChainMap
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from itertools import count
 from typing import NamedTuple
 
@@ -56,17 +56,10 @@ class Assignment(NamedTuple):
             )
 
 
-def assignments(
-    text: str,
-    file: str,
-    variables: Mapping[str, str],
-    earlier: Mapping[str, str],
-    on_malformed: Callable[[MalformedLine], object] | None = None,
-) -> list[Assignment]:
+def assignments(text: str, file: str, variables: Mapping[str, str], earlier: Mapping[str, str]) -> list[Assignment]:
     """Return the assignments in `text`. Raises StackError.
 
-    A variable in a value comes from `variables`, else from the lines above, else from `earlier`. With `on_malformed`,
-    a malformed line is reported and skipped.
+    A variable in a value comes from `variables`, else from the lines above, else from `earlier`.
     """
     own: dict[str, str] = {}
     substitution = Substitution(ChainMap(dict(variables), own, dict(earlier)))
@@ -80,14 +73,7 @@ def assignments(
         counted = start
         if number > MAX_VARIABLES:
             raise StackError(Place(file, line), "", f"the file has more than {MAX_VARIABLES} variables")
-        try:
-            assignment, position = _assignment(text, counted, Place(file, line), variables, substitution)
-        except MalformedLine as error:
-            if on_malformed is None:
-                raise
-            on_malformed(error)
-            position = text.find("\n", counted) + 1 or len(text)
-            continue
+        assignment, position = _assignment(text, counted, Place(file, line), variables, substitution)
         found.append(assignment)
         if assignment.value is not None:
             own[assignment.name] = assignment.value

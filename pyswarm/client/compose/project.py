@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from core.errors import InvalidArgument
 from pyswarm.client.compose.discovery import NoProject, standard_files
-from pyswarm.client.compose.dotenv import MalformedLine, assignments
+from pyswarm.client.compose.dotenv import assignments
 from pyswarm.client.compose.readings import Readings
 from pyswarm.client.compose.stored import NOT_INTERPOLATED, StoredVariables, require_inside
 from pyswarm.client.inputs.files import MAX_PROJECT_FILE, read_text
@@ -129,17 +129,11 @@ def _overrides(stored: Mapping[str, str], shell: Mapping[str, str], own: Mapping
     ]
 
 
-def with_env_files(
-    variables: Mapping[str, str], paths: Sequence[str], warnings: list[str], tolerant: bool = False
-) -> Mapping[str, str]:
-    """Return `variables`, and those in the files that it lacks. `tolerant` skips malformed lines with a warning."""
-
-    def skip(error: MalformedLine) -> None:
-        warnings.append(f"{error.message}; the line is ignored")
-
+def with_env_files(variables: Mapping[str, str], paths: Sequence[str], warnings: list[str]) -> Mapping[str, str]:
+    """Return `variables`, and those in the files that it lacks. Raises InvalidArgument."""
     found: dict[str, str] = {}
     for path in paths:
-        for assignment in assignments(read_file(path), path, variables, found, skip if tolerant else None):
+        for assignment in assignments(read_file(path), path, variables, found):
             warnings += assignment.warnings()
             if assignment.value is not None:
                 found[assignment.name] = assignment.value
@@ -147,8 +141,8 @@ def with_env_files(
 
 
 def with_dot_env(variables: Mapping[str, str], folder: Path, warnings: list[str]) -> Mapping[str, str]:
-    """Add the variables of the file `.env`. A mistake in it is no error, because `docker stack` does not read it."""
-    return with_env_files(variables, _dot_env_in(folder), warnings, tolerant=True)
+    """Add the variables of the file `.env`. Raises InvalidArgument."""
+    return with_env_files(variables, _dot_env_in(folder), warnings)
 
 
 def _dot_env_in(folder: Path) -> list[str]:

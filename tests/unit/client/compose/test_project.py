@@ -62,13 +62,13 @@ def test_env_files_replace_dot_env():
     assert load(["a.yml"], {"COMPOSE_DISABLE_ENV_FILE": "1"}).services["web"]["image"] == "none"
 
 
-def test_malformed_line_is_skipped_only_in_the_default_file():
-    write(a_yml=web("image: $A"), _env="if true; then\nA=a\n")
-    stack = load(["a.yml"], {})
-    assert stack.services["web"]["image"] == "a"
-    assert stack.warnings[0].endswith(":1: invalid variable name: write the line like KEY=VALUE; the line is ignored")
-    with pytest.raises(InvalidArgument, match=r"\.env:1: invalid variable name"):
-        load(["a.yml"], {}, env_files=[".env"])
+@pytest.mark.parametrize("line", ["if true; then", "B='s3cret", "B=s3cret${"])
+@pytest.mark.parametrize("file", ["a.yml", "including/a.yml"])
+def test_malformed_line_of_dot_env_is_refused(file: str, line: str):
+    write(a_yml=web("image: $A"), including__a_yml="include: [../a.yml]", _env=f"A=a\n{line}\n")
+    with pytest.raises(InvalidArgument, match=r"\.env:2: ") as refusal:
+        load([file], {})
+    assert "s3cret" not in refusal.value.message
 
 
 def test_project_directory_has_the_dot_env_and_the_relative_paths(tmp_path):

@@ -50,12 +50,13 @@ _WHERE_TO_SET = "set it in the environment or in .env; if the stack has stored v
 
 
 class Use(NamedTuple):
-    """A variable that is set, at the key `path` of a compose file."""
+    """A variable at the key `path` of a compose file."""
 
     place: Place
     path: str
     name: str
     value: str
+    """If the variable is not set, the whole text that results without it."""
 
 
 class VariableError(Exception):
@@ -76,7 +77,7 @@ class Interpolation:
         self._readings = readings
         self._docker = Substitution(variables, like_docker=True)
         self._compose = Substitution({PROJECT_NAME: project_name, **variables} if project_name else variables)
-        self.missing: dict[str, Place] = {}
+        self.missing: list[Use] = []
         self.found: list[Use] = []
 
     def apply(self, value: Any, place: Place, path: str = "") -> Any:
@@ -114,8 +115,7 @@ class Interpolation:
             with suppress(VariableError):
                 if other.apply(text) != result:
                     self._readings.warn(place, path, _NO_PROJECT_NAME if PROJECT_NAME in text else _DEFAULTS)
-        for name in own.missing:
-            self.missing.setdefault(name, place)
+        self.missing += (Use(place, path, name, result) for name in own.missing)
         self.found += (Use(place, path, name, value) for name, value in own.found.items())
         return result
 

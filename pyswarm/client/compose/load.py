@@ -54,6 +54,8 @@ class Stack:
     """The stack's stored variables."""
     hidden: Sequence[Use] = field(default=(), repr=False)
     """The values that no error may show. See `hiding`."""
+    unset: Sequence[Use] = field(default=(), repr=False)
+    """The uses of variables that are not set and have no default."""
 
     @cached_property
     def sidecars(self) -> Mapping[str, Attached]:
@@ -108,6 +110,7 @@ def load(
         deployed_as=name,
         stored=stored or {},
         hidden=hidden,
+        unset=reader.missing,
         **{section: dict(content.get(section, {})) for section in SECTIONS},
     )
     resolver = Resolver(
@@ -158,8 +161,11 @@ def _inputs_of(project: Project, profiles: set[str]) -> api.ReleaseInputs:
     )
 
 
-def _unset_variables(places: Mapping[str, Place], is_stored: bool) -> Iterator[str]:
+def _unset_variables(uses: Sequence[Use], is_stored: bool) -> Iterator[str]:
     """Yield one warning for each file that uses variables without a value."""
+    places: dict[str, Place] = {}
+    for use in uses:
+        places.setdefault(use.name, use.place)
     for file in dict.fromkeys(place.file for place in places.values()):
         first, *others = sorted((name for name in places if places[name].file == file), key=places.__getitem__)
         more = shortened(", ".join(f"{name} (line {places[name].line})" for name in others), 200)

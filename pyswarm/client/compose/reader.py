@@ -17,7 +17,7 @@ from pyswarm.client.compose.document import (
     parse,
     text_of,
 )
-from pyswarm.client.compose.interpolation import PROJECT_NAME, Interpolation
+from pyswarm.client.compose.interpolation import PROJECT_NAME, Interpolation, Use
 from pyswarm.client.compose.merge import cleared, merged, merged_files, without_repeats
 from pyswarm.client.compose.normal import normal_definition, normal_service, without_empty_values
 from pyswarm.client.compose.project import Project, Source, read_file, with_dot_env, with_env_files
@@ -61,8 +61,8 @@ class Reader:
         """The files to which `extends` refers, by their paths and the identities of their variables."""
         self.sources: dict[str, Source] = {}
         """By the file's name in messages."""
-        self.missing: dict[str, Place] = {}
-        """For each unset variable, the first place that uses the variable."""
+        self.missing: list[Use] = []
+        """The uses of variables that are not set and have no default."""
 
     def read(self, project: Project, is_main: bool = True) -> Table:
         """Return the merged contents of the project's files, in their long forms. Raises InvalidArgument."""
@@ -115,7 +115,7 @@ class Reader:
             return document
         interpolation = Interpolation(source.variables, source.readings, self._project_name)
         content = interpolation.apply(document.content, document.content.place)
-        self.missing = {**interpolation.missing, **self.missing}
+        self.missing += interpolation.missing
         if self._stored is not None:
             self._stored.note_uses(interpolation.found)
         return Document(content, document.cleared)

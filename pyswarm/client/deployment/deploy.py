@@ -21,6 +21,7 @@ from pyswarm.client.deployment.routes import report_removed_routes
 from pyswarm.client.deployment.service_waiting import report_schedules
 from pyswarm.client.deployment.side_effects import warn_of_data, warn_of_deployment
 from pyswarm.client.deployment.stack_images import Headers, prepare_services
+from pyswarm.client.deployment.unset_variables import check_unset_variables
 from pyswarm.client.errors import OperationFailed
 from pyswarm.client.images.upload import across_managers
 from pyswarm.client.lookups import objects_of, services_by_name, specs_of
@@ -47,6 +48,8 @@ class Prepared(NamedTuple):
 
 def prepare_deployment(client: Client, desired: DesiredStack, options: DeployOptions, reporter: Reporter) -> Prepared:
     """Build and store what the services need, and warn of the deployment's effects. Change no service."""
+    deployed = across_restarts(lambda: services_by_name(client, desired.name), NOTHING_CHANGED, reporter.warn)
+    check_unset_variables(desired, deployed)
     across_restarts(lambda: check_data(client, desired, options, reporter), NOTHING_CHANGED, reporter.warn)
     before, headers, hints = across_managers(
         client, lambda: _store(client, desired, options, reporter), NOTHING_CHANGED, reporter.warn

@@ -25,6 +25,7 @@ from pyswarm.client.deployment.side_effects import (
     warn_of_deployment,
 )
 from pyswarm.client.deployment.stack_images import Headers, prepare_services
+from pyswarm.client.deployment.unset_variables import check_unset_variables
 from pyswarm.client.lookups import network_names, objects_of, objects_read, services_by_name, specs_of
 from pyswarm.client.reads import Read
 from pyswarm.client.stopping import is_job, resumed
@@ -50,8 +51,9 @@ def plan_stack(
     client: Client, desired: DesiredStack, options: DeployOptions, reporter: Reporter, show_values: bool = False
 ) -> list[str]:
     """Return lines with the changes that `deploy_stack` would make with the same arguments. Change nothing."""
-    check_data(client, desired, options, reporter)
     existing = services_by_name(client, desired.name)
+    check_unset_variables(desired, existing)
+    check_data(client, desired, options, reporter)
     warn_of_overwrites(client, desired, existing, reporter)
     builds = StackBuilds(client, desired, options, reporter)
     needed_builds = builds.plan()

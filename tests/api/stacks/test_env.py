@@ -258,6 +258,51 @@ async def test_stored_variables_replace_the_env_file_that_was_named(pyswarm, pro
     assert "Replicas: 2 -> 1" in (await pyswarm.run("plan", *FLAGS)).stdout
 
 
+@pytest.mark.parametrize(
+    ("keys", "value"),
+    [
+        ("environment: {PASSWORD: '${VALUE}'}", "s3cret"),
+        ("environment: ['URL=postgres://shop:${VALUE}@db']", "s3cret"),
+        ("environment: [VALUE]", "s3cret"),
+        ("command: serve --password=${VALUE}", "s3cret"),
+        ("entrypoint:\n      - serve\n      - $VALUE", "s3cret"),
+        ("healthcheck:\n      test: check $VALUE", "s3cret"),
+        ("labels: [users=$VALUE]", "s3cret"),
+        ("deploy:\n      labels:\n        auth.users: $VALUE", "s3cret"),
+        ("user: $VALUE", "nobody"),
+        ("volumes: ['/srv/${VALUE}:/data']", "shop"),
+        ("ports: ['${VALUE}8080:80']", "127.0.0.1:"),
+    ],
+)
+async def test_unset_variable_cannot_empty_a_deployed_value(pyswarm, cluster, project, keys: str, value: str) -> None:
+    (project / "compose.override.yaml").unlink()
+    (project / "base.yaml").write_text(f"services:\n  base:\n    image: web\n    {keys}\n")
+    (project / "compose.yaml").write_text("services: {web: {extends: {file: base.yaml, service: base}}}")
+    (project / ".env").write_text(f"VALUE={value}\n")
+    await pyswarm("deploy", *FLAGS)
+    deployed = spec_of(cluster, "web")
+    (project / ".env").unlink()
+    for command in ("plan", "deploy"):
+        refused = await pyswarm.run(command, *FLAGS)
+        assert (refused.exit, "shop_web would lose" in refused.stderr) == (1, True), refused.stderr
+        assert "s3cret" not in refused.stderr
+    assert spec_of(cluster, "web") == deployed
+
+
+async def test_unset_variable_is_deployed_if_it_empties_nothing_or_has_a_default(pyswarm, cluster, project) -> None:
+    (project / "compose.override.yaml").unlink()
+    for environment, expected in [
+        (["A=$NEVER", "B=1", "C=1"], ("A=", "B=1", "C=1")),
+        (["A=$NEVER", "B=2", "C=1", "D=$NEW"], ("A=", "B=2", "C=1", "D=")),
+        (["A=$NEVER", "B=${GONE:-}"], ("A=", "B=")),
+    ]:
+        (project / "compose.yaml").write_text(
+            json.dumps({"services": {"web": {"image": "web", "environment": environment}}})
+        )
+        await pyswarm("deploy", *FLAGS)
+        assert spec_of(cluster, "web").task.container.env == expected
+
+
 async def test_commands_that_deploy_or_delete_name_one_of_several_clusters(pyswarm, tmp_path) -> None:
     assert "Cluster:" not in (await pyswarm("deploy", *FLAGS)).stderr
     for name in ("staging", "production"):

@@ -58,11 +58,11 @@ def test_keys_stay_as_they_are():
     assert interpolated("$SET: $SET") == {"$SET": "value"}
 
 
-def test_missing_variables_are_collected_with_their_first_place():
+def test_missing_variables_are_collected_with_their_places():
     document = parse("a: $ONE\nb: $ONE ${TWO} ${THREE:-}", "stack.yml")[0].content
     interpolation = Interpolation({}, Readings())
     interpolation.apply(document, document.place)
-    assert {name: place.line for name, place in interpolation.missing.items()} == {"ONE": 1, "TWO": 2}
+    assert [(use.name, use.place.line) for use in interpolation.missing] == [("ONE", 1), ("ONE", 2), ("TWO", 2)]
 
 
 def test_value_of_a_variable_gets_the_type_that_its_key_needs():

@@ -1,5 +1,6 @@
 """Commands for the whole cluster, such as `init` and `join`. They also exist under `swarm`, as in Docker."""
 
+import os
 import shlex
 import sys
 import threading
@@ -40,6 +41,7 @@ from pyswarm.cli.parsing.options import (
 )
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.data_path import data_path_warnings
+from pyswarm.client.deployment.checkout import is_in_ci
 from pyswarm.client.hazards import check_change, check_leaving
 from pyswarm.client.inputs.fields import comma_separated
 from pyswarm.client.inputs.files import read_line
@@ -373,7 +375,10 @@ def _print_join_command(client: Client, role: str) -> None:
 
 
 def print_how_to_join(client: Client) -> None:
-    _print_join_command(client, "worker")
+    if is_in_ci(os.environ):  # many people can read a pipeline's log
+        click.echo("To add a worker to this swarm, run 'pyswarm join-token worker' and follow the instructions.")
+    else:
+        _print_join_command(client, "worker")
     click.echo("To add a manager to this swarm, run 'pyswarm join-token manager' and follow the instructions.")
 
 

@@ -42,6 +42,15 @@ async def test_init_applies_its_flags_and_prints_how_to_join(pyswarm, node, noun
     assert (await pyswarm(*noun, "update")).stdout.startswith("Usage: ")
 
 
+@pytest.mark.parametrize("variable", ["CI", "TF_BUILD"])
+async def test_in_ci_only_join_token_prints_a_token(pyswarm, node, variable: str):
+    first = await pyswarm.run("init", environment={variable: "true"})
+    assert (first.exit, "SWMTKN" in first.stdout + first.stderr) == (0, False)
+    assert "pyswarm join-token worker" in first.stdout
+    asked = await pyswarm.run("join-token", "worker", environment={variable: "true"})
+    assert node.cluster.cluster.root_ca.worker_token in asked.stdout
+
+
 async def test_join_token_is_rotated_and_printed(pyswarm, node):
     await pyswarm("init")
     before = node.cluster.cluster.root_ca.manager_token

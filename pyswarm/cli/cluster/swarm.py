@@ -39,9 +39,9 @@ from pyswarm.cli.parsing.options import (
     Choice,
     Parsed,
 )
+from pyswarm.client.ci import is_in_ci
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.data_path import data_path_warnings
-from pyswarm.client.deployment.checkout import is_in_ci
 from pyswarm.client.hazards import check_change, check_leaving
 from pyswarm.client.inputs.fields import comma_separated
 from pyswarm.client.inputs.files import read_line

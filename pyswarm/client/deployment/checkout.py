@@ -8,6 +8,7 @@ from functools import cache
 from pathlib import Path
 
 from core.clock import SECOND
+from pyswarm.client.ci import is_in_ci
 from pyswarm.common import api
 
 _COMMIT = "# branch.oid "
@@ -16,7 +17,6 @@ _GIT_SECONDS = 10
 _MAX_REMOTES = 20
 _WORKSPACES = ("GITHUB_WORKSPACE", "CI_PROJECT_DIR", "CI_WORKSPACE", "BUILD_SOURCESDIRECTORY", "WORKSPACE")
 """The variables with a job's folder in GitHub Actions, GitLab, Woodpecker, Azure Pipelines and Jenkins."""
-_IN_CI = ("CI", "TF_BUILD")
 
 
 def commit_in(folder: Path) -> Mapping[str, object]:
@@ -71,10 +71,6 @@ def _remote_checksum(url: str) -> str:
     address = url.lower().rpartition("@")[2].rstrip("/").removesuffix(".git")
     name = "/".join(re.split("[:/]", address)[-2:])
     return f"{zlib.crc32(name.encode()):08x}"
-
-
-def is_in_ci(environment: Mapping[str, str]) -> bool:
-    return any(environment.get(name, "").lower() not in ("", "0", "false") for name in _IN_CI)
 
 
 def ci_checkout(folder: Path, environment: Mapping[str, str]) -> Path | None:

@@ -15,6 +15,7 @@ from pathlib import Path
 from core.clock import SECOND
 from core.errors import InvalidArgument
 from core.units import parse_duration
+from pyswarm.client.ci import is_in_ci
 from pyswarm.client.ssh.address import SshAddress
 from pyswarm.client.ssh.session import CONTROL, Session, SharedLogin, request, socket_parent
 
@@ -40,8 +41,9 @@ exec 3<&0
 
 def seconds_to_keep() -> int:
     """Return how long a login stays open; 0 if it ends with its command. Raises InvalidArgument."""
+    default = "0" if is_in_ci(os.environ) else _DEFAULT  # a runner's next job could use the login without the key
     with suppress(InvalidArgument):
-        if (duration := parse_duration(os.environ.get(VARIABLE) or _DEFAULT)) >= 0:
+        if (duration := parse_duration(os.environ.get(VARIABLE) or default)) >= 0:
             return -(-duration // SECOND)
     raise InvalidArgument(f"invalid {VARIABLE}: give a duration such as 10m, or 0 to log in for each command")
 

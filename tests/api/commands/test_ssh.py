@@ -310,6 +310,16 @@ async def test_further_commands_need_no_login_and_no_password(hosts, setting):
             assert "Permission denied" in (await hosts.run("-H", m2, "node", "ls")).stderr
 
 
+@pytest.mark.parametrize(("persist", "logins", "kept"), [("", 2, 0), ("5m", 1, 1)])
+async def test_ci_job_leaves_no_login_unless_it_asks_for_one(hosts, persist: str, logins: int, kept: int):
+    m1 = await hosts.add("m1")
+    async with keeping_logins(hosts):
+        hosts.laptop.environment |= {"CI": "true", "PYSWARM_SSH_PERSIST": persist}
+        for _ in range(2):
+            assert "Leader" in (await hosts.run("-H", m1, "node", "ls")).stdout
+        assert (hosts.sshd["m1"].logins, len(hosts.tunnels("control"))) == (logins, kept)
+
+
 async def test_login_expires_but_not_while_a_command_uses_it(hosts):
     m1 = await hosts.add("m1")
     hosts.laptop.environment["PYSWARM_SSH_PERSIST"] = "1s"

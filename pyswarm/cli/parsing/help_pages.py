@@ -66,7 +66,7 @@ EXAMPLES = {
     "backup": ["pyswarm backup", "pyswarm backup --passphrase-file /root/passphrase /mnt/swarm.backup"],
     "restore": ["pyswarm restore --passphrase-file /root/passphrase /mnt/swarm.backup"],
     "dashboard": ["pyswarm dashboard", "pyswarm dashboard --read-only --port 9000"],
-    "exec": ["pyswarm exec web", "pyswarm exec -it web.3 sh", "pyswarm exec -i db psql < dump.sql"],
+    "exec": ["pyswarm exec web", "pyswarm exec -it web.3 sh", "pyswarm exec db psql < dump.sql"],
     "cp": ["pyswarm cp web:/app/media ./media", "pyswarm cp dump.sql db.1:/tmp/", "pyswarm cp web:/etc - > etc.tar"],
     "explain": ["pyswarm explain", "pyswarm explain --all --filter stack=shop"],
     "info": ["pyswarm info"],

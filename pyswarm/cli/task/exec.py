@@ -12,7 +12,7 @@ from pyswarm.cli.parsing.commands import FlagValue, command
 from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.cli.parsing.options import ENV, ENV_FILE
 from pyswarm.cli.parsing.short_names import full_name
-from pyswarm.cli.task.standard_input import has_unread_input
+from pyswarm.cli.task.standard_input import has_unread_input, is_redirected
 from pyswarm.cli.task.terminal import exchange, on_terminal, terminal_size
 from pyswarm.client.connection import ApiPath, Client, path_to, running_tasks_path
 from pyswarm.client.default_shell import SHELL
@@ -35,7 +35,7 @@ _PAUSE = 0.05
 )
 @click.argument("target", shell_complete=complete_services)
 @click.argument("arguments", metavar="[COMMAND] [ARG...]", nargs=-1, type=click.UNPROCESSED)
-@click.option("-i", "-T", "--interactive", is_flag=True, help="Pass standard input to the command (Compose's -T).")
+@click.option("-i", "-T", "--interactive", is_flag=True, help="Pass standard input on even if it is a terminal.")
 @click.option("-t", "--tty", is_flag=True, help="Give the command a terminal.")
 @click.option("-d", "--detach", is_flag=True, help="Do not wait for the command.")
 @click.option("-e", "--env", multiple=True, type=ENV, help="Set environment variables, like KEY=VALUE.")
@@ -50,6 +50,12 @@ def execute(client: Client, /, target: str, arguments: tuple[str, ...], **given:
     elif given["tty"] and given["interactive"] and not sys.stdin.isatty():
         raise click.ClickException("standard input is not a terminal: leave out --tty")
     attached = not given["detach"]
+    if attached and not given["tty"]:
+        given["interactive"] = given["interactive"] or is_redirected()
+    elif has_unread_input():
+        raise click.ClickException(
+            "--tty and --detach cannot pass a pipe or file on: leave out the flag, or add </dev/null"
+        )
     options = {
         "Cmd": arguments or SHELL,
         "AttachStdin": given["interactive"] and attached,
@@ -69,10 +75,7 @@ def execute(client: Client, /, target: str, arguments: tuple[str, ...], **given:
     if not attached:
         client.post(f"/exec/{exec_id}/start", {"Detach": True, "Tty": given["tty"]})
         return 0
-    exit_code = _run(client, exec_id, given["tty"], given["interactive"])
-    if not given["interactive"] and has_unread_input():
-        click.echo("WARNING: the command did not get standard input. To pass it, add -i", err=True)
-    return exit_code
+    return _run(client, exec_id, given["tty"], given["interactive"])
 
 
 def _run(client: Client, exec_id: str, has_terminal: bool, is_interactive: bool) -> int:

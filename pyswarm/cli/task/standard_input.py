@@ -5,6 +5,7 @@ import fcntl
 import os
 import select
 import socket
+import stat
 import termios
 import threading
 from contextlib import suppress
@@ -55,6 +56,14 @@ class InputSender:
             self._failure = error
             self._writer.shutdown(socket.SHUT_RDWR)
             raise
+
+
+def is_redirected() -> bool:
+    """Return whether standard input is a file, pipe or socket, and not a terminal or /dev/null."""
+    try:
+        return not stat.S_ISCHR(os.fstat(STDIN).st_mode)
+    except OSError:  # it is closed
+        return False
 
 
 def has_unread_input() -> bool:

@@ -1,11 +1,13 @@
 """Docker's commands reach the container of a task on another node, which has a real Docker Engine. Needs root."""
 
+import asyncio
 import json
+from subprocess import PIPE
 
 import pytest
 
 from tests.api.engine.remote_node import RemoteNode, remote_node
-from tests.support.commands.pyswarm_cli import on_a_terminal
+from tests.support.commands.pyswarm_cli import COMMAND, on_a_terminal
 from tests.support.servers.engine import engine as private_engine
 
 __all__ = ["private_engine"]
@@ -78,7 +80,7 @@ async def test_pyswarm_exec_does_the_same(pyswarm, docker, w1: RemoteNode):
     text = "".join(f"line {number}\n" for number in range(50_000))
     assert (await pyswarm("exec", "-i", "web", "cat", stdin=text)).stdout == text
     assert (await pyswarm("exec", "-T", "web", "cat", stdin="rows")).stdout == "rows"
-    assert "add -i" in (await pyswarm("exec", "web", "cat", stdin="rows")).stderr
+    assert (await pyswarm("exec", "web", "cat", stdin=text)).stdout == text
     assert not (await pyswarm("exec", "web", "cat")).stderr
     failed = await pyswarm.run("exec", "-e", "A=out", "web.1", "sh", "-c", "echo $A; echo err >&2; exit 7")
     assert (failed.exit, failed.stdout, failed.stderr) == (7, "out\n", "err\n")
@@ -90,6 +92,23 @@ async def test_pyswarm_exec_does_the_same(pyswarm, docker, w1: RemoteNode):
         terminal.press(b"stty size; exit 3\n")
         await terminal.shows("24 97\n")
         assert await terminal.ended() == 3, terminal.text
+
+
+async def test_pyswarm_exec_passes_a_pipe_on_and_ends_although_it_stays_open(pyswarm, w1: RemoteNode):
+    for script, written, output in [("read line; echo $line; exit 7", b"row\n", b"row\n"), ("exit 7", b"", b"")]:
+        command = (*COMMAND, "-H", pyswarm.host, "exec", "web", "sh", "-c", script)
+        client = await asyncio.create_subprocess_exec(*command, stdin=PIPE, stdout=PIPE)
+        client.stdin.write(written)
+        assert (await client.stdout.read(), await client.wait()) == (output, 7)
+        client.stdin.close()
+
+
+@pytest.mark.parametrize("flags", [["--tty"], ["--detach"], ["--detach", "-i"]])
+async def test_pyswarm_exec_refuses_input_that_it_cannot_pass_on(pyswarm, w1: RemoteNode, flags):
+    refused = await pyswarm.run("exec", *flags, "web", "touch", "/made", stdin="rows")
+    assert (refused.exit, "</dev/null" in refused.stderr) == (1, True)
+    await pyswarm("exec", "web", "test", "!", "-e", "/made")
+    await pyswarm("exec", *flags, "web", "true")
 
 
 async def test_attach_shows_the_output_of_the_task(docker, w1: RemoteNode):

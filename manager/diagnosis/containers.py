@@ -56,7 +56,7 @@ def with_facts(finding: Finding, facts: ContainerFacts) -> list[Finding]:
     if finding.code is Code.STARTING:
         return [_why_starting(finding, task, facts)]
     if facts.failed_checks:
-        return [replace(finding, details=(*_last_check(facts), *finding.details))]
+        return [replace(finding, details=(*_last_check(task, facts), *finding.details))]
     return [finding]
 
 
@@ -83,7 +83,7 @@ def _why_starting(finding: Finding, task: Task, facts: ContainerFacts) -> Findin
         return replace(finding, message=f"{finding.message}: its health check has passed")
     reason = "its health check fails" if has_failed else "it waits for its first health check"
     remedy = f"this is normal while the program starts. If it lasts, {_CHECK_THE_CHECK}" if has_failed else ""
-    return replace(finding, message=f"{finding.message}: {reason}", remedy=remedy, details=_last_check(facts))
+    return replace(finding, message=f"{finding.message}: {reason}", remedy=remedy, details=_last_check(task, facts))
 
 
 def _health_of_running(task: Task, facts: ContainerFacts) -> Iterator[Finding]:
@@ -92,16 +92,24 @@ def _health_of_running(task: Task, facts: ContainerFacts) -> Iterator[Finding]:
         yield Finding(Code.NO_HEALTH_CHECK, Severity.NOTE, message)
     elif count := facts.failed_checks:
         message = f"task {task.name} still runs, but has failed its last {count} {pluralize(count, 'health check')}"
-        yield Finding(Code.HEALTH, Severity.WARNING, message, task=task, details=_last_check(facts))
+        yield Finding(Code.HEALTH, Severity.WARNING, message, task=task, details=_last_check(task, facts))
 
 
-def _last_check(facts: ContainerFacts) -> tuple[str, ...]:
-    kind, *words = facts.health_test or [""]
-    command = f"health check: {shortened(' '.join(words) if kind == 'CMD-SHELL' else shlex.join(words), _MAX_LINE)}"
+def _last_check(task: Task, facts: ContainerFacts) -> tuple[str, ...]:
+    command = _check_of_image(task, facts)
     if not facts.HasField("last_check"):
-        return (command,)
+        return command
     result = f"the last check ended with exit code {facts.last_check.exit_code}"
-    return (command, *(quoted(result, facts.last_check.output) or (f"{result}, without output",)))
+    return (*command, *(quoted(result, facts.last_check.output) or (f"{result}, without output",)))
+
+
+def _check_of_image(task: Task, facts: ContainerFacts) -> tuple[str, ...]:
+    """Return a line with the health check's command, unless it is the spec's, which may have a password."""
+    own = task.spec.container.health_check
+    if own is not None and own.test:
+        return ()
+    kind, *words = facts.health_test or [""]
+    return (f"health check: {shortened(' '.join(words) if kind == 'CMD-SHELL' else shlex.join(words), _MAX_LINE)}",)
 
 
 def _not_listening(task: Task, facts: ContainerFacts) -> Iterator[Finding]:

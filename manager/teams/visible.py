@@ -36,10 +36,11 @@ from core.model import (
     Volume,
 )
 from core.model.certificates import ROOT
+from core.model.network import NetworkReference
 from core.model.router_settings import AcmeSettings
 from core.model.secrets_and_configs import with_data
+from core.settings.confidential import HIDDEN, is_confidential_label
 from core.settings.teams import Access, stack_of
-from core.settings.volumes import BACKUP_BEFORE
 from manager.routing.certificates.keeper import names_needed_by
 from manager.rules.release_contents import Specs, packed
 from manager.rules.releases import unpacked
@@ -50,7 +51,7 @@ from manager.state.store.tables import Tables
 from manager.teams.rights import Rights
 
 T = TypeVar("T", bound=StoreObject)
-HIDDEN = "(hidden)"
+Labelled = TypeVar("Labelled", Secret, Config, Network, Volume)
 
 
 class Visible:
@@ -222,16 +223,23 @@ def _for_viewers(item: StoreObject) -> StoreObject:
         case Service():
             previous_spec = _spec(item.previous_spec) if item.previous_spec else None
             return changed(item, spec=_spec(item.spec), previous_spec=previous_spec)
-        case Secret() | Config():
-            return with_data(item, b"")
+        case Secret():
+            return with_data(_with_hidden_labels(item), b"")
+        case Config():
+            return with_data(_with_hidden_labels(item), b"")
+        case Network():
+            return _with_hidden_labels(item)
         case Volume():
-            spec = replace(item.spec, labels=_labels(item.spec.labels))
-            return changed(item, spec=spec, mount_labels=_labels(item.mount_labels))
+            return changed(_with_hidden_labels(item), mount_labels=_labels(item.mount_labels))
         case Environment():
             return without_values(item)
         case Release() if item.specs:
             return changed(item, specs=_packed_specs(item.specs))
     return item
+
+
+def _with_hidden_labels(item: Labelled) -> Labelled:
+    return changed(item, spec=replace(item.spec, labels=_labels(item.spec.labels)))
 
 
 @lru_cache(maxsize=256)
@@ -250,6 +258,7 @@ def _task_spec(spec: TaskSpec) -> TaskSpec:
     old = spec.container
     container = replace(
         old,
+        labels=_labels(old.labels),
         env=_variables(old.env),
         command=_command(old.command),
         args=_command(old.args),
@@ -257,8 +266,17 @@ def _task_spec(spec: TaskSpec) -> TaskSpec:
         mounts=tuple(map(_mount, old.mounts)),
         run_options=_run_options(old.run_options),
     )
-    labels = _labels(spec.service_labels)
-    return replace(spec, container=container, log_driver=_log_driver(spec.log_driver), service_labels=labels)
+    return replace(
+        spec,
+        container=container,
+        networks=tuple(map(_network, spec.networks)),
+        log_driver=_log_driver(spec.log_driver),
+        service_labels=_labels(spec.service_labels),
+    )
+
+
+def _network(reference: NetworkReference) -> NetworkReference:
+    return replace(reference, driver_options=dict.fromkeys(reference.driver_options, HIDDEN))
 
 
 def _health_check(check: HealthCheck | None) -> HealthCheck | None:
@@ -294,7 +312,7 @@ def _log_driver(driver: LogDriver | None) -> LogDriver | None:
 
 
 def _labels(labels: Mapping[str, str]) -> Mapping[str, str]:
-    return {**labels, BACKUP_BEFORE: HIDDEN} if BACKUP_BEFORE in labels else labels
+    return {name: HIDDEN if is_confidential_label(name, value) else value for name, value in labels.items()}
 
 
 def _variables(variables: tuple[str, ...]) -> tuple[str, ...]:

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from core.docker.project_files import CONTENT_LABEL, FILES_LABEL
 from core.host_addresses import with_address
+from core.settings.confidential import is_confidential_label
 from core.settings.routes import settings_of, valid_routes, without_routes
 from core.settings.run_options import OPTIONS, Kind
 from core.settings.volumes import PREFIX, FromImage, own_labels
@@ -40,11 +41,9 @@ _BUILD = re.compile(r"(pyswarm\.invalid/[^@\"]+@sha256:[0-9a-f]{12})[0-9a-f]{52}
 """An image that the cluster stores. The group ends after the start of its digest."""
 _PRIVATE = re.compile(
     r"TaskTemplate\.(ContainerSpec\.(Env\.|Command|Args|Healthcheck\.Test|RunOptions\.(PostStart|PreStop))"
-    r"|LogDriver\.Options\.|Networks\..*\.DriverOpts\.)|Volumes\..*\.backup-before"
+    r"|LogDriver\.Options\.|Networks\..*\.DriverOpts\.)"
 )
 """Fields that often have passwords: variables, commands, and options of drivers."""
-_SECRET_LABEL = re.compile(r"pass|secret|token|auth|key|credential|://[^/]*@", re.IGNORECASE)
-"""Matches the name or value of a label that may have a password."""
 _MAX_SHOWN = 100
 """The maximum length of a value in `FieldChange.values`. Longer values are cut."""
 _CONTEXT = 30
@@ -72,11 +71,11 @@ class FieldChange(NamedTuple):
     def is_private(self) -> bool:
         """Whether the values may have a password."""
         if self.field == "TaskTemplate.ContainerSpec.Mounts":
-            return any(map(_has_driver_options, [*_items(self.before), *_items(self.after)]))
+            return any(map(_is_private_mount, [*_items(self.before), *_items(self.after)]))
+        if _PRIVATE.match(self.field):
+            return True
         label = self.field.partition("Labels.")[2]
-        is_users_label = label and not label.startswith(("pyswarm.", "com.docker."))
-        text = f"{label} {self.before} {self.after}" if is_users_label else ""
-        return bool(_PRIVATE.match(self.field) or _SECRET_LABEL.search(text))
+        return bool(label) and any(is_confidential_label(label, value) for value in (self.before, self.after))
 
     @property
     def verb(self) -> str:
@@ -233,10 +232,12 @@ def _items(value: object) -> list[object]:
     return value if isinstance(value, list) else []
 
 
-def _has_driver_options(mount: object) -> bool:
+def _is_private_mount(mount: object) -> bool:
     match mount:
-        case {"VolumeOptions": {"DriverConfig": {"Options": options}}}:
-            return bool(options)
+        case {"VolumeOptions": {"DriverConfig": {"Options": options}}} if options:
+            return True
+        case {"VolumeOptions": {"Labels": labels}}:
+            return any(is_confidential_label(name, value) for name, value in labels.items())
     return False
 
 

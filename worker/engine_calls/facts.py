@@ -11,6 +11,7 @@ from core.clock import SECOND
 from core.docker.images import engine_name
 from core.errors import NotFound, Unavailable
 from core.model import Protocol, Task
+from core.settings.confidential import masked_output
 from core.settings.service import settings_of
 from core.transport.streams import Stream
 from proto.streams_pb2 import ContainerFacts, FactsRequest, HealthResult, ListeningSocket, StreamFrame
@@ -52,13 +53,13 @@ async def _facts(engine: LocalEngine, task: Task) -> ContainerFacts:
         return ContainerFacts(lacks_image=image is None)
     state = container["State"]
     facts = ContainerFacts(is_running=state["Running"])
-    _add_health(facts, state, container["Config"].get("Healthcheck") or {})
+    _add_health(facts, state, container["Config"].get("Healthcheck") or {}, task)
     if state["Running"]:
         await _add_sockets(facts, state, task)
     return facts
 
 
-def _add_health(facts: ContainerFacts, state: Mapping[str, Any], check: Mapping[str, Any]) -> None:
+def _add_health(facts: ContainerFacts, state: Mapping[str, Any], check: Mapping[str, Any], task: Task) -> None:
     """Add the health check's command and its result, if the container has them."""
     test = check.get("Test")
     if test and test[0] != "NONE":
@@ -66,7 +67,8 @@ def _add_health(facts: ContainerFacts, state: Mapping[str, Any], check: Mapping[
     result = decisive_check(state, check)
     if result:
         facts.failed_checks = state["Health"]["FailingStreak"]
-        facts.last_check.CopyFrom(HealthResult(exit_code=result["ExitCode"], output=result["Output"]))
+        output = masked_output(result["Output"], task.spec)
+        facts.last_check.CopyFrom(HealthResult(exit_code=result["ExitCode"], output=output))
 
 
 async def _add_sockets(facts: ContainerFacts, state: Mapping[str, Any], task: Task) -> None:

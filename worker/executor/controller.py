@@ -438,7 +438,7 @@ class ContainerController:
         if self._shared.hooks is None:
             raise HookError(f"this executor cannot run the {stage} hook")
         binds = self._shared.files.binds(self._task)[: len(self._task.spec.container.secrets)]
-        await self._shared.hooks.run(self._task.id, container.id, stage, hooks, [Path(bind.source) for bind in binds])
+        await self._shared.hooks.run(self._task, container.id, stage, hooks, [Path(bind.source) for bind in binds])
 
     @asynccontextmanager
     async def _files(self) -> AsyncIterator[None]:

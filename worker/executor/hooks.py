@@ -6,13 +6,13 @@ the instance is started, and the backend starts each instance only once.
 
 import asyncio
 import json
-import shlex
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import aclosing
 from pathlib import Path
 
 from core.files import make_private_folder
-from core.model import Hook
+from core.model import Hook, Task, TaskSpec
+from core.settings.confidential import masked_output
 from worker.executor.execs import Execs, UnknownExec
 from worker.task_errors import TaskError
 
@@ -25,7 +25,6 @@ _LOST = "ran while the daemon was stopped, and its result is lost"
 _POLL_SECONDS = 0.1
 _KEPT_BYTES = 1 << 16
 _SHOWN_OUTPUT = 500
-_SHOWN_COMMAND = 80
 
 
 class HookError(TaskError):
@@ -44,17 +43,17 @@ class Hooks:
         self._folder = folder
 
     async def run(
-        self, task_id: str, container_id: str, stage: str, hooks: Sequence[Hook], secrets: Collection[Path]
+        self, task: Task, container_id: str, stage: str, hooks: Sequence[Hook], secrets: Collection[Path]
     ) -> None:
         """Run those of the hooks that have not run yet, in their order, and wait for their ends.
 
-        Raises HookError for the first that fails. The message has the end of the hook's output, without the content
-        of the files `secrets`.
+        Raises HookError for the first that fails. The message has the end of the hook's output, without the spec's
+        values and the content of the files `secrets`.
         """
         for number, hook in enumerate(hooks):
-            name = f"the {stage} hook `{shlex.join(hook.command)[:_SHOWN_COMMAND]}`"
+            name = f"the {stage} hook {number + 1}" if len(hooks) > 1 else f"the {stage} hook"
             try:
-                code, output = await self._run_once(self._folder / task_id, f"{stage}.{number}", container_id, hook)
+                code, output = await self._run_once(self._folder / task.id, f"{stage}.{number}", container_id, hook)
             except UnknownExec as error:
                 raise HookError(f"{name} {_LOST}") from error
             except TaskError as error:
@@ -64,7 +63,7 @@ class Hooks:
             if code == _CANNOT_RUN and output is None:
                 raise HookError(f"{name} {_LOST}")
             if code:
-                text = _shown(output or b"", secrets)
+                text = _shown(output or b"", task.spec, secrets)
                 raise HookError(f"{name} ended with exit code {code}" + (f": {text}" if text else ""), code == _KILLED)
 
     def forget(self, task_id: str) -> None:
@@ -118,7 +117,7 @@ def _write(record: Path, known: dict[str, str]) -> None:
     new.replace(record)
 
 
-def _shown(output: bytes, secrets: Iterable[Path]) -> str:
+def _shown(output: bytes, spec: TaskSpec, secrets: Iterable[Path]) -> str:
     """Return the end of `output` as one line. The managers store it, so replace the lines of secrets."""
     try:
         lines = {line.strip() for secret in secrets for line in secret.read_bytes().splitlines()} - {b""}
@@ -126,5 +125,5 @@ def _shown(output: bytes, secrets: Iterable[Path]) -> str:
         return ""
     for line in sorted(lines, key=len, reverse=True):
         output = output.replace(line, b"***")
-    text = " ".join(output.decode(errors="replace").split())
+    text = " ".join(masked_output(output.decode(errors="replace"), spec).split())
     return "".join(filter(str.isprintable, text[-_SHOWN_OUTPUT:]))

@@ -9,6 +9,7 @@ from core.clock import SECOND, Clock
 from core.faults import keep_running
 from core.logs import logger
 from core.model import Readiness, Shortage, StatusCode, Task, TaskState, TaskStatus, TeamSpec
+from core.settings.confidential import masked_error
 from core.settings.defaults import grace_period
 from core.settings.one_offs import is_one_off
 from core.settings.service import settings_of
@@ -225,7 +226,7 @@ class TaskManager:
             if step.call is not None:
                 await self._call(step.call)
         except TemporaryError as error:
-            self._report_delay(step, str(error))
+            self._report_delay(step, masked_error(str(error), self.task))
             await asyncio.sleep(_BLOCKED_DELAY if isinstance(error, BlockedError) else RETRY_DELAY)
             return
         except TaskError as error:
@@ -238,6 +239,7 @@ class TaskManager:
 
     def _fail(self, reason: str, error: Exception) -> None:
         """Report the task's failure, with the facts by which the managers judge whether the node has caused it."""
+        reason = masked_error(reason, self.task)  # viewers read it, and other messages repeat it
         if isinstance(error, OutOfMemoryError) and not limits_of(TeamSpec(), self.task.spec).memory_bytes:
             error = HostMemoryError(error.code)
             reason = str(error)

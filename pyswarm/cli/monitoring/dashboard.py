@@ -24,7 +24,7 @@ _RECONNECT_INTERVAL = 3.0
     "Show and change the cluster in a browser. Through a gateway and without flags, print a link to its dashboard.",
 )
 @click.option("--port", type=IntRange(1, 65535), default=DEFAULT_PORT, show_default=True, help="Port on 127.0.0.1.")
-@click.option("--read-only", is_flag=True, help="Allow no changes, and hide the values of environment variables.")
+@click.option("--read-only", is_flag=True, help="Allow no changes, and hide the values that may be passwords.")
 @click.pass_obj
 def dashboard(client: Client, port: int, read_only: bool) -> None:
     has_port = click.get_current_context().get_parameter_source("port") is not ParameterSource.DEFAULT

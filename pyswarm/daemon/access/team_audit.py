@@ -4,9 +4,9 @@ from aiohttp import web
 
 from core.errors import PermissionDenied
 from core.model import User
+from core.settings.confidential import HIDDEN
 from core.settings.teams import stack_of
 from manager.rules.teams import team_of
-from manager.teams.visible import HIDDEN
 from pyswarm.common import api
 from pyswarm.common.http import json_response
 from pyswarm.daemon.access.team_handlers import TEAM_CONTROL

@@ -6,12 +6,12 @@ from typing import NoReturn
 
 from core.errors import NotFound, PermissionDenied
 from core.model import Image, Task
+from core.settings.confidential import HIDDEN
 from core.settings.teams import Access
 from core.transport.streams import Stream
 from manager.control.admin_calls import AdminsOnly
 from manager.control.for_teams import TeamControl
 from manager.teams.policy import violations_of_task
-from manager.teams.visible import HIDDEN
 from proto.streams_pb2 import StreamFrame, StreamRequest
 from pyswarm.daemon.node_api import (
     NodeApi,

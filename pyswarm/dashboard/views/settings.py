@@ -4,6 +4,7 @@ import re
 from collections.abc import Mapping
 
 from core.docker.images import is_cluster_image, without_tag
+from core.settings.confidential import HIDDEN
 from core.settings.labels import IMAGE
 from pyswarm.common import api
 from pyswarm.common.spec_changes import FieldChange, changes
@@ -48,15 +49,12 @@ _SHOWN_SEPARATELY = (f"{_CONTAINER}Configs.", f"{_CONTAINER}Secrets.", "DependsO
 """Fields that `_readable` replaces."""
 _FILE_DEFAULTS = {"UID": "0", "GID": "0", "Mode": 0o444}
 """Settings of secrets and configs that are not shown if they have the default value."""
-_PRIVATE = (f"{_CONTAINER}Env.", "TaskTemplate.LogDriver.Options.")
-_HIDDEN = "(hidden)"
 
 
 def settings_parts(context: Context, service: api.Service) -> list[View]:
     """Return a table of the service's settings. Those that the last update has changed come first.
 
-    The browser gets values that may be passwords only on request. Users who cannot change the service never get
-    earlier ones, nor those of variables and of options for drivers.
+    The browser gets values that may be passwords only on request, and only if its user can change the service.
     """
     names = context.cluster.network_names
     spec = service["Spec"]
@@ -65,36 +63,35 @@ def settings_parts(context: Context, service: api.Service) -> list[View]:
     present = [item for item in _changes(_EMPTY_SPEC, spec, names) if item.field not in changed]
     present.sort(key=lambda item: _name(item.field))
     rows = [*changed.values(), *present]
-    is_requested = context.page.query.get("values") == "shown"
     may_see_all = context.has_buttons(spec["Name"])
-    shows_all = is_requested and may_see_all
+    shows_all = may_see_all and context.page.query.get("values") == "shown"
 
-    def show(change: FieldChange, value: object, shows_private: bool, tone: Tone = "") -> Cell:
-        if change.is_private and value is not None and not shows_private:
-            return _value_cell(change.field, _HIDDEN, tone)
-        return _value_cell(change.field, value if shows_all else _hide(change.field, value), tone)
+    def show(change: FieldChange, value: object, tone: Tone = "") -> Cell:
+        is_hidden = change.is_private and value is not None and not shows_all
+        return _value_cell(change.field, HIDDEN if is_hidden else value, tone)
 
     def show_before(change: FieldChange) -> Cell:
-        return show(change, change.before, shows_all, "busy") if change.field in changed else ""
+        return show(change, change.before, "busy") if change.field in changed else ""
 
     columns: list[Column[FieldChange]] = [
         Column("Setting", lambda change: _name(change.field), is_long=True),
-        Column("Value", lambda change: show(change, change.after, is_requested), is_long=True),
+        Column("Value", lambda change: show(change, change.after), is_long=True),
     ]
     if changed:
         columns.append(Column("Before the last update", show_before))
     listed = table(context.page, columns, rows, lambda change: change.field)
     if any(change.is_private for change in rows):
-        return [_values_switch(context.page, is_requested, may_see_all), listed]
+        return [_values_switch(context.page, may_see_all, shows_all), listed]
     return [listed]
 
 
-def _values_switch(page: Page, is_requested: bool, may_see_all: bool) -> View:
-    if not is_requested:
-        text = "Values that may have passwords are hidden."
-        return {"kind": "text", "text": text, "link": cell("Show values", to=page.link(values="shown"))}
-    text = "All values are shown." if may_see_all else "Some values stay hidden, because you cannot change the service."
-    return {"kind": "text", "text": text, "link": cell("Hide values", to=page.link(values=""))}
+def _values_switch(page: Page, may_see_all: bool, shows_all: bool) -> View:
+    if not may_see_all:
+        return {"kind": "text", "text": "Values that may have passwords are hidden, because you cannot change them."}
+    if shows_all:
+        return {"kind": "text", "text": "All values are shown.", "link": cell("Hide values", to=page.link(values=""))}
+    text = "Values that may have passwords are hidden."
+    return {"kind": "text", "text": text, "link": cell("Show values", to=page.link(values="shown"))}
 
 
 def _value_cell(path: str, value: object, tone: Tone) -> Cell:
@@ -169,19 +166,6 @@ def _name(path: str) -> str:
     section = next(section for section in _SECTIONS if path.startswith(section))
     words = _SECTIONS[section] + in_words(path.removeprefix(section).removesuffix("Bytes"))
     return words[0].upper() + words[1:]
-
-
-def _hide(path: str, value: object) -> object:
-    """Return the value of a setting without texts that may be passwords."""
-    if value is not None and (path.startswith(_PRIVATE) or ".DriverOpts." in path):
-        return _HIDDEN
-    if isinstance(value, list):
-        return [_hide(path, item) for item in value]
-    if isinstance(value, dict):
-        options = dict.fromkeys(value["Options"], _HIDDEN) if isinstance(value.get("Options"), dict) else None
-        inner = {key: _HIDDEN if key == "Env" else _hide(path, item) for key, item in value.items()}
-        return inner if options is None else {**inner, "Options": options}
-    return value
 
 
 def _lines(path: str, value: object) -> list[str]:

@@ -179,7 +179,7 @@ async def test_unhealthy_container_ends_a_hanging_post_start(node):
 @pytest.mark.parametrize(
     ("hook", "grace", "error"),
     [
-        (shell("echo busy; exit 2"), 1, "the pre_stop hook `sh -c 'echo busy; exit 2'` ended with exit code 2: busy"),
+        (shell("echo busy; exit 2"), 1, "the pre_stop hook ended with exit code 2: busy"),
         (Hook(SLEEP), 0, "the pre_stop hook did not end within the grace period of 1ms"),
     ],
 )

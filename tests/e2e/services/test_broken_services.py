@@ -19,8 +19,8 @@ SERVICES = {
 }
 EXPECTED = {
     "loop": ("ERROR: ", "non-zero exit (3)", "| hunter2"),
-    "starting": ("its health check fails", "health check: echo hunter$((1+1)); exit 7", "| hunter2"),
-    "unhealthy": ("its health check ended with exit code 7", "health check: echo", "exit code 7:\n    | hunter2"),
+    "starting": ("its health check fails", "| hunter2"),
+    "unhealthy": ("its health check ended with exit code 7", "exit code 7:\n    | hunter2"),
     "wrong": ("8091/tcp leads to port 81, on which nothing in the task listens; it listens on 80",),
     "local": ("8092/tcp leads to port 80, on which the task listens only at 127.0.0.1",),
     "fine": ("no task of fine waits for a node\n1 task runs\nfine has no health check",),

@@ -142,7 +142,7 @@ def test_error_of_a_mount_has_no_password(cluster: Cluster) -> None:
     create(cluster, "smb", "true", *flags)
     errors = wait_for_errors(cluster, "smb")
     cluster.pyswarm("m1", "service", "rm", "smb")
-    assert all(f"mount //{SERVER}/a" in error for error in errors), errors
+    assert all("mount (option device)" in error for error in errors), errors
     assert "hunter2" not in str(errors) + daemon_logs()
 
 

@@ -140,7 +140,7 @@ async def task_with_an_unknown_image_is_rejected(node: Node) -> None:
 async def task_with_an_unknown_command_fails(node: Node) -> None:
     status = await node.run(make_task("nonsense"))
     assert status.state == TaskState.FAILED
-    assert "nonsense" in status.err
+    assert ("(command)" in status.err, "nonsense" in status.err) == (True, False)
 
 
 @case

@@ -82,7 +82,7 @@ def test_options_of_docker_run_are_shown_in_words():
         "seccomp=(a profile of 2 bytes)",
         "command sh -c 'a b', env KEY=secret",
     ]
-    assert settings(spec, is_read_only=True)["Pre stop"]["Value"] == "command sh -c 'a b', env (hidden)"
+    assert settings(spec, is_read_only=True)["Pre stop"]["Value"] == "(hidden)"
 
 
 def test_passwords_are_shown_only_on_request():

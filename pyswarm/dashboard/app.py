@@ -31,6 +31,8 @@ from pyswarm.dashboard.sessions import LocalSessions, Session, Sessions
 Call = Callable[[Session, Mapping[str, object]], Awaitable[object]]
 """Takes the JSON body of a request, and returns that of the response."""
 
+SESSION = web.AppKey("session", Session)
+"""The only session of a local dashboard."""
 POLICY = (
     "default-src 'none'; script-src 'self'{scripts}; style-src 'self'{styles}; img-src 'self' data:; "
     "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
@@ -46,8 +48,11 @@ _MAX_BODY = 1 << 16
 _STATUS = {Unauthenticated.code: 401, PermissionDenied.code: 403, ResourceExhausted.code: 429, Unavailable.code: 503}
 
 
-def make_app(daemon: Daemon, access: Access, is_read_only: bool = False) -> web.Application:
-    """Return the application. It closes `daemon` when it stops. If `is_read_only` is set, it changes nothing."""
+def make_app(daemon: Daemon, access: Access, is_read_only: bool = False, has_login: bool = False) -> web.Application:
+    """Return the application. It closes `daemon` when it stops. If `is_read_only` is set, it changes nothing.
+
+    `has_login` means that `daemon` is reached through a gateway.
+    """
 
     async def open_session(body: Mapping[str, object], request: web.Request) -> object:
         token = body.get("token")
@@ -57,7 +62,8 @@ def make_app(daemon: Daemon, access: Access, is_read_only: bool = False) -> web.
         return {"key": key}
 
     app = web.Application(client_max_size=_MAX_BODY)
-    Site(app, LocalSessions(access, Session(daemon, is_read_only)))
+    app[SESSION] = Session(daemon, is_read_only)
+    Site(app, LocalSessions(access, app[SESSION], has_login))
     app.router.add_post("/session", partial(_respond, open_session))
     return app
 

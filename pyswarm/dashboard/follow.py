@@ -54,9 +54,12 @@ log = logger("pyswarm.dashboard")
 
 
 class Follower:
-    """Reads the state through `daemon` into `cluster`. Increases `version` at each change."""
+    """Reads the state through `daemon` into `cluster`. Increases `version` at each change.
 
-    def __init__(self, daemon: Daemon) -> None:
+    `is_hosted` means that the gateway serves the pages. Only it has a terminal.
+    """
+
+    def __init__(self, daemon: Daemon, is_hosted: bool = False) -> None:
         self.cluster = Cluster()
         self.version = 0
         self.is_refused = False
@@ -64,6 +67,7 @@ class Follower:
         self.registry = Registry(daemon, self.cluster, self._announce)
         self.responses = Responses(daemon, self.cluster, self._announce)
         self._daemon = daemon
+        self._is_hosted = is_hosted
         self._changed = asyncio.Event()
         self._outdated = asyncio.Event()
         """Set if a list must be read again."""
@@ -104,7 +108,7 @@ class Follower:
         Raise Unauthenticated if the token has ended, and the errors of Daemon.
         """
         try:
-            found = await self._daemon.get(ME), (await self._daemon.get(_GATEWAY))["HasTerminal"]
+            found = await self._daemon.get(ME), self._is_hosted and (await self._daemon.get(_GATEWAY))["HasTerminal"]
         except ApiError as error:
             if self._stop_if_refused(error):
                 raise Unauthenticated(error.reason) from None

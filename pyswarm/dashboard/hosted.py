@@ -108,7 +108,7 @@ class _UserSessions:
         async with AsyncExitStack() as stack:
             socket = await self._connect(token, address)
             stack.push_async_callback(socket.close)
-            session = Session(Daemon(socket.path))
+            session = Session(Daemon(socket.path), is_hosted=True)
             stack.push_async_callback(session.close)
             login = await session.follower.read_login()
             if token in self._held:  # another tab was faster

@@ -11,31 +11,35 @@ import time
 
 from aiohttp import web
 
-from core.errors import FailedPrecondition
+from core.errors import FailedPrecondition, PyswarmError, Unauthenticated
 from core.logs import configure
 from pyswarm.common.http import MAX_HEAD, HideRequests
 from pyswarm.dashboard.access import TOKEN_SECONDS, Access
-from pyswarm.dashboard.app import make_app
+from pyswarm.dashboard.app import SESSION, make_app
 from pyswarm.dashboard.daemon import Daemon
+from pyswarm.dashboard.follow import Follower
 
 _ADDRESS = "127.0.0.1"
 _GRACE = 1.0
 """Seconds in which open requests may finish when the dashboard stops."""
+_LOGIN_SECONDS = 5.0
+"""Seconds between two checks of the login."""
 _LOG = logging.getLogger("pyswarm.dashboard.http")
 _LOG.addFilter(HideRequests())
 
 
-def run(socket_path: str, port: int, is_read_only: bool, is_remote: bool) -> None:
-    """Serve until an interrupt. Raises FailedPrecondition if the port is in use."""
+def run(socket_path: str, port: int, is_read_only: bool, is_remote: bool, has_login: bool) -> None:
+    """Serve until an interrupt. Raises FailedPrecondition if the port is in use, and Unauthenticated at a logout."""
     configure()
-    asyncio.run(_run(socket_path, port, is_read_only, is_remote))
+    asyncio.run(_run(socket_path, port, is_read_only, is_remote, has_login))
 
 
-async def _run(socket_path: str, port: int, is_read_only: bool, is_remote: bool) -> None:
+async def _run(socket_path: str, port: int, is_read_only: bool, is_remote: bool, has_login: bool) -> None:
     access = Access()
+    app = make_app(Daemon(socket_path), access, is_read_only, has_login)
     # Browsers also send the cookies of servers on other ports of this address, so the headers can be long.
     runner = web.AppRunner(
-        make_app(Daemon(socket_path), access, is_read_only),
+        app,
         access_log=None,
         logger=_LOG,
         shutdown_timeout=_GRACE,
@@ -51,13 +55,28 @@ async def _run(socket_path: str, port: int, is_read_only: bool, is_remote: bool)
             raise FailedPrecondition(
                 f"cannot listen on {_ADDRESS}:{port}: {reason}; choose another port with --port"
             ) from None
-        await _wait_for_end(access, port, is_remote)
+        ended = _offer_addresses(access, port, is_remote)
+        await (_watch_login(app[SESSION].follower, ended) if has_login else ended.wait())
     finally:
         await runner.cleanup()
 
 
-async def _wait_for_end(access: Access, port: int, is_remote: bool) -> None:
-    """Print an address, and another one whenever the user presses Enter. Return on SIGINT or SIGTERM."""
+async def _watch_login(follower: Follower, ended: asyncio.Event) -> None:
+    """Wait for `ended`. Raise Unauthenticated if the login ends before."""
+    while not ended.is_set():
+        with contextlib.suppress(PyswarmError, TimeoutError):
+            async with asyncio.timeout(_LOGIN_SECONDS):
+                await follower.read_login()
+        if follower.is_refused:
+            await asyncio.sleep(_GRACE)  # open tabs get the refusal, and clear their pages
+            raise Unauthenticated("the dashboard has ended with its login: run `pyswarm login`, and start it again")
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_LOGIN_SECONDS):
+                await ended.wait()
+
+
+def _offer_addresses(access: Access, port: int, is_remote: bool) -> asyncio.Event:
+    """Print an address, and another one whenever the user presses Enter. Return an event for SIGINT and SIGTERM."""
     loop, ended = asyncio.get_running_loop(), asyncio.Event()
     for number in (signal.SIGINT, signal.SIGTERM):
         loop.add_signal_handler(number, ended.set)
@@ -79,6 +98,4 @@ async def _wait_for_end(access: Access, port: int, is_remote: bool) -> None:
     if sys.stdin.isatty():
         print("Enter prints another address, Ctrl-C ends the dashboard.", file=sys.stderr)
         loop.add_reader(sys.stdin, read_enter)
-    await ended.wait()
-    with contextlib.suppress(ValueError):
-        loop.remove_reader(sys.stdin)
+    return ended

@@ -15,9 +15,9 @@ _MOST_COMMANDS = 2
 
 
 class Session:
-    def __init__(self, daemon: Daemon, is_read_only: bool = False) -> None:
+    def __init__(self, daemon: Daemon, is_read_only: bool = False, is_hosted: bool = False) -> None:
         self.daemon = daemon
-        self.follower = Follower(daemon)
+        self.follower = Follower(daemon, is_hosted)
         self.is_read_only = is_read_only
         self.commands = asyncio.Semaphore(_MOST_COMMANDS)
         """Limits the processes that the session's changes start."""
@@ -43,11 +43,12 @@ class Sessions(Protocol):
 
 
 class LocalSessions:
-    """All keys share one session, which has the rights of the command."""
+    """All keys share one session, which has the rights of the command. With `has_login`, these are a gateway user's."""
 
-    def __init__(self, access: Access, session: Session) -> None:
+    def __init__(self, access: Access, session: Session, has_login: bool) -> None:
         self._access = access
         self._session = session
+        self._has_login = has_login
 
     def check_origin(self, origin: str | None, host: str, required: bool) -> None:
         if not is_local(host) or not is_own_page(origin, host, required):
@@ -57,9 +58,13 @@ class LocalSessions:
     async def use(self, key: str, address: str) -> AsyncIterator[Session]:
         if not self.is_open(key, is_active=True):
             raise Unauthenticated("the session has ended: open a new address")
+        if self._has_login:
+            await self._session.follower.read_login()  # a token that has ended must not get the copy of the state
         yield self._session
 
     def is_open(self, key: str, is_active: bool = False) -> bool:
+        if self._session.follower.is_refused:
+            return False
         now = time.monotonic()
         if is_active:
             return self._access.admits(key, now)

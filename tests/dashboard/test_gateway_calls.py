@@ -17,7 +17,7 @@ from core.model import User
 from pyswarm.dashboard.views.buttons import fingerprint
 from pyswarm.gateway.daemon import UserSocket
 from pyswarm.gateway.limits import Failures
-from tests.dashboard.gateways import EXEC_ID, Hosted, run_hosted
+from tests.dashboard.gateways import EXEC_ID, PASSWORD, Hosted, run_hosted
 from tests.support.commands.pyswarm_cli import COMMAND, PyswarmCli
 from tests.support.ports import free_port
 from tests.support.waiting import eventually
@@ -236,4 +236,33 @@ async def test_command_prints_a_link_unless_it_has_a_port(hosted: Hosted, caller
         assert (await process.stdout.readline()).decode().startswith(f"http://127.0.0.1:{port}/#")
     finally:
         process.terminate()
+        await process.wait()
+
+
+async def test_local_dashboard_has_the_role_of_its_login_and_ends_with_it(hosted: Hosted, tmp_path: Path):
+    cluster = hosted.gateway.cluster
+    link = await hosted.gateway.add_user("ana", "deployer:shop")
+    environment = {"PYSWARM_TOKEN": link.text, "PYSWARM_HOST": "", "HOME": str(tmp_path)}
+    arguments = ("dashboard", "--port", str(free_port()))
+    process = await asyncio.create_subprocess_exec(*COMMAND, *arguments, env=environment, stdout=-1, stderr=-1)
+    try:
+        base, _, token = (await process.stdout.readline()).decode().strip().partition("/#")
+        async with aiohttp.ClientSession(base) as browser, asyncio.timeout(60):
+            key = (await (await browser.post("/session", json={"token": token})).json())["key"]
+            tab = await browser.ws_connect("/live", origin=base)
+            await tab.send_json({"key": key, "page": "/service/shop_web/settings?values=shown"})
+            await view_where(tab, lambda view: PASSWORD in json.dumps(view))
+
+            user = cluster.store.named(User, "ana")
+            await cluster.write(lambda tx: tx.change(user, spec=replace(user.spec, grants=("viewer:shop",))))
+            view = await view_where(tab, lambda view: view["heading"]["actions"] is None)
+            assert PASSWORD not in json.dumps(view)
+
+            await hosted.remove_user("ana")
+            assert [message.json() async for message in tab][-1] == {"refused": True}
+            _, error = await process.communicate()
+        assert (process.returncode, "the dashboard has ended with its login" in error.decode()) == (1, True)
+    finally:
+        if process.returncode is None:
+            process.terminate()
         await process.wait()

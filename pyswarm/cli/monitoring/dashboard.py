@@ -37,7 +37,7 @@ def dashboard(client: Client, port: int, read_only: bool) -> None:
 
     if client.is_remote:
         threading.Thread(target=_stay_connected, args=(client,), daemon=True).start()
-    run(client.socket_path, port, read_only, client.is_remote)
+    run(client.socket_path, port, read_only, client.is_remote, has_login=client.gateway is not None)
 
 
 def _stay_connected(client: Client) -> None:

@@ -58,7 +58,7 @@ function show() {
     AREAS.map(([area, text, href]) => h("a", { href, "aria-current": view.area === area && "page" }, text)),
   );
   draw($("summary"), view.summary.map((item) => h("span", {}, cell(item))));
-  draw($("account"), view.user && account(view.user, showSignIn));
+  draw($("account"), IS_HOSTED && view.user && account(view.user, showSignIn));
   draw($("main"), heading(view), view.parts.map(part));
   if (document.activeElement !== $("find")) fillFind();
 }

@@ -21,6 +21,8 @@ from pyswarm.client.inputs.ports import parse_publish
 T = TypeVar("T")
 
 _MAX_COUNT = 2**64 - 1
+_CONFIDENTIAL = ("command", "env", "label", "mount", "network")
+"""The types of flags whose values may have a password, so that no error repeats them."""
 
 
 def refuse(reason: str, value: str, param: click.Parameter | None, ctx: click.Context | None) -> NoReturn:
@@ -28,7 +30,8 @@ def refuse(reason: str, value: str, param: click.Parameter | None, ctx: click.Co
     if not isinstance(param, click.Option):
         raise click.BadParameter(reason, ctx, param)
     names = ", ".join(sorted(param.opts, key=len))
-    raise click.BadParameter(f'invalid argument "{value}" for "{names}" flag: {reason}', ctx, param)
+    argument = "argument" if param.type.name in _CONFIDENTIAL else f'argument "{value}"'
+    raise click.BadParameter(f'invalid {argument} for "{names}" flag: {reason}', ctx, param)
 
 
 class Parsed(click.ParamType[T], Generic[T]):
@@ -141,18 +144,16 @@ def parse_command(text: str) -> list[str]:
     try:
         return shlex.split(text)
     except ValueError as error:
-        raise InvalidArgument(f"invalid command {text!r}: {str(error).lower()}; close every quote") from None
+        raise InvalidArgument(f"invalid command: {str(error).lower()}; close every quote") from None
 
 
 def parse_label(text: str) -> str:
     """Check the key of `KEY=VALUE` or `KEY`."""
     name = text.partition("=")[0].lstrip()
     if not name:
-        raise InvalidArgument(f"invalid label {text!r}: empty name; write it like key=value")
+        raise InvalidArgument("invalid label: empty name; write it like key=value")
     if name.split() != [name]:
-        raise InvalidArgument(
-            f"invalid label {text!r}: the name {name!r} contains whitespaces; write it like key=value"
-        )
+        raise InvalidArgument("invalid label: the name contains whitespaces; write it like key=value")
     return text
 
 
@@ -160,7 +161,7 @@ def parse_env(text: str) -> str:
     """Return `KEY=VALUE`. `KEY` alone gets its value from this process's environment, if it is set there."""
     name, separator, _ = text.partition("=")
     if not name:
-        raise InvalidArgument(f"invalid environment variable {text!r}: write it like KEY=VALUE")
+        raise InvalidArgument("invalid environment variable: write it like KEY=VALUE")
     return text if separator or name not in os.environ else f"{name}={os.environ[name]}"
 
 

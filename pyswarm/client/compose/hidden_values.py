@@ -26,7 +26,7 @@ def hiding(uses: Sequence[Use]) -> Iterator[None]:
         error.args = (error.message,)
         raise
     except OSError as error:
-        if (text := _with_names(str(error), _distinct(uses))) == str(error):
+        if (text := _with_names(str(error), _quotable(uses))) == str(error):
             raise
         raise InvalidArgument(text) from None
 
@@ -36,17 +36,18 @@ def hidden_in_warning(warning: str, uses: Sequence[Use]) -> str:
     if not isinstance(warning, KeyWarning):
         return warning
     own = _uses_at(warning.place, warning.path, uses)
-    words = _distinct(use._replace(value=word) for use in own for word in _WORD.findall(use.value))
-    return KeyWarning(warning.place, warning.path, _with_names(warning.text, [*own, *words]))
+    words = [use._replace(value=word) for use in _quotable(own) for word in _WORD.findall(use.value)]
+    long_words = [use for use in words if len(use.value) >= _DISTINCT]
+    return KeyWarning(warning.place, warning.path, _with_names(warning.text, [*own, *long_words]))
 
 
 def _hidden_in_error(error: PyswarmError, uses: Sequence[Use]) -> str:
-    distinct = _distinct(uses)
+    quotable = _quotable(uses)
     if not isinstance(error, StackError):
-        return _with_names(error.message, distinct)
+        return _with_names(error.message, quotable)
     own = _uses_at(error.place, error.key, uses)
     key = next((use.path for use in own if _has_part(error.key, use.value)), error.key)
-    reason = _with_names(error.reason, [*own, *distinct])
+    reason = _with_names(error.reason, [*own, *quotable])
     if revealed := sorted({use.name for use in own if _may_reveal(reason, use)}):
         reason = (
             f"the value is refused. The reason could show the stored {', '.join(revealed)}, so only `pyswarm plan "
@@ -55,9 +56,9 @@ def _hidden_in_error(error: PyswarmError, uses: Sequence[Use]) -> str:
     return StackError(error.place, key, reason).message
 
 
-def _distinct(uses: Iterable[Use]) -> list[Use]:
-    """Return the uses whose values are replaced in any message."""
-    return [use for use in uses if len(use.value) >= _DISTINCT and not _NEVER_QUOTED.match(use.path)]
+def _quotable(uses: Iterable[Use]) -> list[Use]:
+    """Return the uses whose values are replaced in any error, however short they are."""
+    return [use for use in uses if use.value and not _NEVER_QUOTED.match(use.path)]
 
 
 def _uses_at(place: Place | None, key: str, uses: Iterable[Use]) -> list[Use]:

@@ -28,4 +28,4 @@ def comma_separated(text: str) -> list[str]:
     try:
         return next(csv.reader([text], strict=True), [])
     except csv.Error as error:
-        raise InvalidArgument(f"invalid fields {text!r}: {error}") from None
+        raise InvalidArgument(f"invalid fields: {error}") from None

@@ -45,6 +45,11 @@ def parse_mount(text: str) -> api.Mount:
     """
     mount: api.Mount = {"Type": "volume"}
     for key, value in fields(text):
+        if key not in _NAMES and "Options" in mount.get("VolumeOptions", {}).get("DriverConfig", {}):
+            # The key may be a part of a password.
+            raise InvalidArgument(
+                'unknown key after volume-opt: put an option with commas in double quotes, like "volume-opt=o=ro,soft"'
+            )
         if key not in _NAMES:
             raise InvalidArgument(f"unknown key {key!r}; valid keys: {', '.join(_NAMES)}")
         if not value and key not in _FLAGS:

@@ -15,6 +15,7 @@ from tests.support.commands import pyswarm_here
 VARIABLE = "${STORED}"
 MARKERS = {
     "word": "Zq7Marker",
+    "short": "Zq7",
     "parts": "Zq7Marker a:Zq7Second/Zq7Third=Zq7Fourth,'\\\n{{",
     "long": "Zq7Marker" * 40,
     "number": "-7_654_321.50",
@@ -105,7 +106,13 @@ def leaks_of_plans(file: Path) -> tuple[int, list[str]]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "form", ["parts", "number", *(pytest.param(form, marks=pytest.mark.nightly) for form in ("word", "long", "large"))]
+    "form",
+    [
+        "parts",
+        "short",
+        "number",
+        *(pytest.param(form, marks=pytest.mark.nightly) for form in ("word", "long", "large")),
+    ],
 )
 async def test_no_key_shows_its_stored_value_in_an_error(pyswarm, project: Path, form: str) -> None:
     await pyswarm("env", "set", "--stack=shop", f"STORED={MARKERS[form]}")

@@ -21,7 +21,7 @@ from pyswarm.cli.waiting import pass_waiting_client
 from pyswarm.client.compose.hidden_values import hiding
 from pyswarm.client.compose.names import service_name
 from pyswarm.client.connection import Client
-from pyswarm.client.deployment.one_offs import spec_from_files, warn_of_undone_version
+from pyswarm.client.deployment.one_offs import serving_spec, spec_from_files
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.stack_images import Headers, image_of, registry_headers
 from pyswarm.client.environments import stored_variables
@@ -75,8 +75,8 @@ def _find_spec(client: Client, service: str, given: Mapping[str, FlagValue]) -> 
     names = (service, service_name(stack, service))
     options = DeployOptions(**{name: given[name] for name in DeployOptions._fields if name in given})
     if not any(given[flag] for flag in _READS_FILES):
-        for spec in (specs[name] for name in names if name in specs and specs[name]["Labels"][STACK] == stack):
-            warn_of_undone_version(client, stack, spec["Name"], Console())
+        for deployed in (specs[name] for name in names if name in specs and specs[name]["Labels"][STACK] == stack):
+            spec = serving_spec(client, stack, deployed)
             return spec, registry_headers(client, image_of(spec), options.with_registry_auth, Console())
         raise NotFound(f"the stack {stack} has no deployed service {service}: to run it from the files, add --build")
     source = read_stack(given, stack, wanted=[service], stored=stored_variables(client, stack), client=client)

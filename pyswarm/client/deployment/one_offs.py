@@ -2,15 +2,16 @@
 
 from collections.abc import Sequence
 
+from core.errors import NotFound
 from core.settings.releases import Action, Spared, State
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import service_name
-from pyswarm.client.connection import Client
+from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.deployment.builds import StackBuilds
 from pyswarm.client.deployment.desired import desired_stack
 from pyswarm.client.deployment.moved_tags import keep_chosen_images
 from pyswarm.client.deployment.options import DeployOptions
-from pyswarm.client.deployment.releases import releases_read, with_cluster_settings
+from pyswarm.client.deployment.releases import path_of, releases_read, with_cluster_settings
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.stack_images import Headers, prepare_services
 from pyswarm.client.deployment.subset import limited_to
@@ -48,24 +49,50 @@ def spec_from_files(
     return spec, headers[spec["Name"]]
 
 
-def warn_of_undone_version(client: Client, stack: str, name: str, reporter: Reporter) -> None:
-    """Warn if a revert or rollback has left the service with a version that it has undone for the others."""
-    releases = client.ask(releases_read(stack))
-    if version := _undone_version(releases, name):
-        reporter.warn(
-            f"WARNING: {name} still has its image and settings {version}, unlike the other services. For the version "
-            "in your files, add --build"
-        )
+def serving_spec(client: Client, stack: str, deployed: api.ServiceSpec) -> api.ServiceSpec:
+    """Return the service's spec in the version that serves. Raise NotFound if that version lacks it.
+
+    A revert or rollback leaves a migration as it is, so its deployed spec may be that of an undone release.
+    """
+    name = deployed["Name"]
+    releases = [release for release in client.ask(releases_read(stack)) if not release.get("IsRestart")]
+    if not _has_undone_version(releases, name) or not any(map(_has_succeeded, releases)):
+        return deployed
+    if number := _serving_number(releases):
+        release = client.get(ApiPath[api.Release](path_of(stack, f"releases/{number}")), {"specs": True})
+        for member in release["Services"]:
+            if member["Name"] == name and "Spec" in member:
+                return member["Spec"]
+    raise NotFound(
+        f"the deployed version of {name} was undone, and the cluster has none from the release that serves. To run it "
+        "from the files, add --build"
+    )
 
 
-def _undone_version(releases: Sequence[api.Release], name: str) -> str:
-    """Return a phrase that names the version; empty if there is none. The newest release is first."""
-    for release in (release for release in releases if not release.get("IsRestart")):
+def _has_succeeded(release: api.Release) -> bool:
+    return release["State"] == State.SUCCEEDED
+
+
+def _has_undone_version(releases: Sequence[api.Release], name: str) -> bool:
+    """Return whether a revert or rollback has left the service out. The newest release is first."""
+    for release in releases:
         for member in (member for member in release["Services"] if member["Name"] == name):
             if member["Action"] == Action.SKIP:
-                return f"from before the rollback in release {release['Number']}"
-            if release["State"] == State.SUCCEEDED:
-                return ""
+                return True
+            if _has_succeeded(release):
+                return False
             if member["Action"] not in (Action.KEEP, Action.RUN) and member.get("NotReverted") == Spared.ONE_SHOT:
-                return f"of the failed release {release['Number']}"
-    return ""
+                return True
+    return False
+
+
+def _serving_number(releases: Sequence[api.Release]) -> int:
+    """Return the number of the deployment whose version serves; 0 if it is unknown. The newest release is first."""
+    latest = releases[0]["Number"]
+    for release in filter(_has_succeeded, releases):
+        if release["Number"] > latest:
+            continue
+        if not release.get("IsRollback"):
+            return release["Number"]
+        latest = release.get("RollbackTo") or release.get("Undoes", 0) - 1
+    return 0

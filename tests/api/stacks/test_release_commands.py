@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from core.errors import Unavailable
-from core.model import Mount, Release, Secret, TaskState, Volume, VolumeAction
+from core.model import Mount, Release, Secret, Service, TaskState, Volume, VolumeAction
+from manager.transactions.secrets_and_configs import add_version
 from pyswarm.cli.output.progress import Console
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.options import DeployOptions
@@ -259,24 +260,59 @@ async def test_deploy_waits_for_a_leader_before_it_sends_the_release(shop: Shop)
     assert shop.image() == "app:2"
 
 
-async def test_run_warns_while_a_migration_has_a_version_that_was_undone_for_the_others(shop: Shop):
-    async def release(version: int, error: str = "") -> None:
-        deploying = asyncio.create_task(shop.deploy(version, migrates=True))
-        for _ in range(3 if error else 1):
-            await shop.end_migration(error)
-        assert (await deploying).exit == bool(error)
+async def release_with_migration(shop: Shop, version: int, error: str = "") -> None:
+    deploying = asyncio.create_task(shop.deploy(version, migrates=True))
+    for _ in range(3 if error else 1):
+        await shop.end_migration(error)
+    assert (await deploying).exit == bool(error)
 
-    async def warning(name: str = "shop_migrate") -> str:
-        return (await shop.pyswarm.run("stack", "run", name, "true")).stderr
 
-    await release(2)
-    await release(3)
-    assert "WARNING" not in await warning()
+async def test_run_gives_a_migration_the_version_that_serves(shop: Shop):
+    created: list[object] = []
+    shop.cluster.store.watch(lambda commit: created.extend(event.object for event in commit.events))
+
+    async def image_of_run() -> str:
+        created.clear()
+        await shop.pyswarm("stack", "run", "shop_migrate", "true")
+        jobs = (item for item in created if isinstance(item, Service) and "-run-" in item.spec.name)
+        return next(jobs).spec.task.container.image
+
+    await release_with_migration(shop, 2)
+    await release_with_migration(shop, 3)
+    assert await image_of_run() == "app:3"
     await shop.pyswarm("stack", "rollback", "shop")
-    assert "shop_migrate still has its image and settings from before the rollback in release 4" in await warning()
-    await release(5, error="task: non-zero exit (1)")
-    assert "shop_migrate still has its image and settings of the failed release 5" in await warning()
-    assert "WARNING" not in await warning("shop_web")
+    assert await image_of_run() == shop.image() == "app:2"
+    await release_with_migration(shop, 5)
+    await shop.pyswarm("stack", "rollback", "shop", "3")
+    assert await image_of_run() == shop.image() == "app:3"
+    await release_with_migration(shop, 7, error="task: non-zero exit (1)")
+    assert await image_of_run() == shop.image() == "app:3"
+
+
+async def test_run_refuses_a_migration_that_only_a_failed_release_has(shop: Shop):
+    await release_with_migration(shop, 2, error="task: non-zero exit (1)")
+    refused = await shop.pyswarm.run("stack", "run", "shop_migrate", "true")
+    assert (refused.exit, "add --build" in refused.stderr) == (125, True)
+
+
+async def test_run_of_an_earlier_version_gets_the_newest_external_secret(shop: Shop):
+    async def deploy(version: int) -> None:
+        shop.write(version, migrates=True)
+        stack = json.loads(shop.file.read_text()) | {"secrets": {"key": {"external": True}}}
+        stack["services"]["migrate"]["secrets"] = ["key"]
+        shop.file.write_text(json.dumps(stack))
+        await asyncio.gather(shop.pyswarm(*shop.command), shop.end_migration())
+
+    await shop.pyswarm("secret", "create", "key", "-", stdin="leaked")
+    await deploy(2)
+    await deploy(3)
+    await shop.pyswarm("stack", "rollback", "shop")
+    await shop.cluster.write(lambda tx: add_version(tx, Secret, "key", b"new", "newest", keep_services=True))
+    created: list[object] = []
+    shop.cluster.store.watch(lambda commit: created.extend(event.object for event in commit.events))
+    await shop.pyswarm("stack", "run", "shop_migrate", "true")
+    job = next(item for item in created if isinstance(item, Service) and "-run-" in item.spec.name)
+    assert (job.spec.task.container.image, job.spec.task.container.secrets[0].secret_id) == ("app:2", "newest")
 
 
 async def test_error_after_the_watch_is_not_preceded_by_a_success(shop: Shop):

@@ -15,6 +15,7 @@ from core.settings.one_offs import INPUT_WINDOW, LEASE_SECONDS
 from core.transport.hijack import Connection
 from core.transport.streams import Stream
 from manager.hazards.writers import check_no_second_writer
+from manager.releases.external import with_newest_external
 from manager.rules.tasks import ended_by_itself, is_dead, is_wanted
 from manager.teams import policy
 from manager.workloads.one_offs import one_off_spec
@@ -61,6 +62,7 @@ async def run(request: web.Request) -> web.StreamResponse:
         if not body.get("HasCommand"):
             check_no_second_writer(view, spec)
         spec = with_credentials(spec, request, view.service_by_name(spec.name))
+        spec = with_newest_external(view, spec)  # the spec may be that of an earlier release
         spec = one_off_spec(view, spec, secrets.token_hex(3), size or ())
         job = await rpc(cluster.create_service(spec, new_request_id(), author(request)))
         try:

@@ -143,7 +143,8 @@ def read_stack(
     if last and chosen != named:
         print_text(f"note: following release {last['Number']}: {inputs_text(stack.inputs)}", err=True)
     with hiding(stack.hidden):
-        warnings = [hidden_in_warning(warning, stack.hidden) for warning in (*stack.warnings, *check(stack))]
+        of_values = check(stack) if interpolate else ()  # a variable could stand for any value
+        warnings = [hidden_in_warning(warning, stack.hidden) for warning in (*stack.warnings, *of_values)]
     for warning in once_each(warnings):
         print_text(warning, err=True)
     return stack
@@ -194,8 +195,9 @@ _SOURCE_OPTIONS = (
     click.option(
         "--leave-data",
         multiple=True,
-        metavar="PATH",
-        help="Deploy although a mount such as ./data loses access to its present data. The data is not deleted.",
+        metavar="PATH|VOLUME",
+        help="Deploy although a service loses access to the data in this folder, such as ./data, or in this volume. "
+        "The data is not deleted.",
     ),
     click.option("--build", is_flag=True, help="Build even if the files are unchanged or a registry has the image."),
     click.option("--no-cache", is_flag=True, help="Build without the cache. Implies --build."),

@@ -155,7 +155,6 @@ async def test_other_named_files_are_deployed_with_a_warning(pyswarm, cluster) -
         assert "compose.yaml, compose.override.yaml instead of compose.yaml, prod.yaml" in warnings
         assert "jobs instead of none" in warnings
         assert ".env instead of prod.env" in warnings
-        assert "publishes port 5432 of shop_db" in warnings
         assert "empties KEY in shop_web" in warnings
     first = json.loads((await pyswarm("stack", "releases", "--format=json")).lines[1])
     assert first["Inputs"] == "files: compose.yaml, prod.yaml; profiles: none; variables: prod.env"

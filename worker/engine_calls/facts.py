@@ -11,7 +11,6 @@ from core.clock import SECOND
 from core.docker.images import engine_name
 from core.errors import NotFound, Unavailable
 from core.model import Protocol, Task
-from core.settings.confidential import masked_output
 from core.settings.service import settings_of
 from core.transport.streams import Stream
 from proto.streams_pb2 import ContainerFacts, FactsRequest, HealthResult, ListeningSocket, StreamFrame
@@ -19,6 +18,7 @@ from worker.engine_calls.local_engine import EngineGone, LocalEngine
 from worker.executor.docker.health import decisive_check
 from worker.images import Images
 from worker.listeners import listeners_of
+from worker.masking import masked_output
 from worker.tasks.task_manager import TaskManager
 
 _MAX_SOCKETS = 1_000

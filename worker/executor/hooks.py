@@ -12,8 +12,8 @@ from pathlib import Path
 
 from core.files import make_private_folder
 from core.model import Hook, Task, TaskSpec
-from core.settings.confidential import masked_output
 from worker.executor.execs import Execs, UnknownExec
+from worker.masking import masked_output
 from worker.task_errors import TaskError
 
 _SUCCEEDED = "succeeded"

@@ -9,7 +9,6 @@ from core.clock import SECOND, Clock
 from core.faults import keep_running
 from core.logs import logger
 from core.model import Readiness, Shortage, StatusCode, Task, TaskState, TaskStatus, TeamSpec
-from core.settings.confidential import masked_error
 from core.settings.defaults import grace_period
 from core.settings.one_offs import is_one_off
 from core.settings.service import settings_of
@@ -17,6 +16,7 @@ from core.settings.teams import limits_of
 from core.units import format_size
 from worker.executor import Controller, machine
 from worker.executor.containers import StartError
+from worker.masking import masked_error
 from worker.task_errors import (
     BlockedError,
     HostMemoryError,

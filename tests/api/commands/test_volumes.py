@@ -477,7 +477,7 @@ async def test_plan_tells_where_the_volume_is_and_that_a_setting_restarts_no_tas
 
 
 async def test_template_in_a_name_gives_each_slot_a_volume(pyswarm, nodes):
-    await stack(pyswarm, "deploy", volume='name: "data-{{.Task.Slot}}"')
+    await stack(pyswarm, "deploy", "--leave-data=shop_data", volume='name: "data-{{.Task.Slot}}"')
     await pyswarm("service", "scale", "-d", "shop_db=2")
     assert (await pyswarm("volume", "ls", "-q", "--filter", "service=shop_db")).lines == ["data-1", "data-2"]
 

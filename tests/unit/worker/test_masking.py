@@ -3,7 +3,7 @@
 import pytest
 
 from core.model import ContainerSpec, LogDriver, Mount, Task, TaskSpec, VolumeOptions
-from core.settings.confidential import masked_error, masked_output
+from worker.masking import masked_error, masked_output
 
 SHARE = Mount(volume=VolumeOptions(driver_options={"type": "cifs", "device": "//nas/a", "o": "ro,pass=ab,,cd"}))
 VARIABLES = ("USER=postgres", "DEBUG=1", "PIN=x7", "EMPTY=", 'TEXT=a "b"\0')

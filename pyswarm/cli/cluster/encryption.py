@@ -7,12 +7,12 @@ from collections.abc import Callable, Iterator
 
 import click
 
+from core.ci import is_in_ci
 from core.host_port import parse_host_port
 from core.model.node_addresses import is_public
 from core.model.tunnels import ENCRYPT_COMMAND, PORT
 from core.settings.network_options import is_encrypted
 from pyswarm.cli.output.printing import print_once, print_text, print_warnings
-from pyswarm.client.ci import is_in_ci
 from pyswarm.client.connection import Client
 from pyswarm.client.retry import INTERVAL, across_restarts
 from pyswarm.common import api

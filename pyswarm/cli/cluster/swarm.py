@@ -12,6 +12,7 @@ from pathlib import Path
 import click
 from click.core import ParameterSource
 
+from core.ci import is_in_ci
 from core.errors import PyswarmError
 from core.executors import executor_of
 from core.model import tunnels
@@ -39,7 +40,6 @@ from pyswarm.cli.parsing.options import (
     Choice,
     Parsed,
 )
-from pyswarm.client.ci import is_in_ci
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.data_path import data_path_warnings
 from pyswarm.client.hazards import check_change, check_leaving

@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from functools import cache
 from pathlib import Path
 
+from core.ci import is_in_ci
 from core.clock import SECOND
-from pyswarm.client.ci import is_in_ci
 from pyswarm.common import api
 
 _COMMIT = "# branch.oid "

@@ -12,10 +12,10 @@ import tempfile
 from contextlib import suppress
 from pathlib import Path
 
+from core.ci import is_in_ci
 from core.clock import SECOND
 from core.errors import InvalidArgument
 from core.units import parse_duration
-from pyswarm.client.ci import is_in_ci
 from pyswarm.client.ssh.address import SshAddress
 from pyswarm.client.ssh.session import CONTROL, Session, SharedLogin, request, socket_parent
 

@@ -125,29 +125,38 @@ def read_stack(
     in the files and profiles that are not named.
     """
     named = FileChoice(_paths(given), given["profiles"], given["env_files"], given["project_directory"] or "")
-    last = release_with_inputs(client.ask(releases_read(name))) if client and not named.paths else None
+    last = None
+    if client is not None and not named.paths:
+        last = release_with_inputs(client.ask(releases_read(name)))
     chosen = with_last_inputs(named, last, os.environ, stored or {}) if last else named
+    standard_input = read_piped(given) if piped is None else piped
+    wanted_names = {*wanted, *(service_name(name, key) for key in wanted)}
     stack = load(
         chosen.paths,
         os.environ,
-        read_piped(given) if piped is None else piped,
+        standard_input,
         chosen.profiles,
         interpolate,
         name=name,
         directory=chosen.directory,
         env_files=chosen.env_files,
-        wanted={*wanted, *(service_name(name, key) for key in wanted)},
+        wanted=wanted_names,
         stored=stored,
         shows_values=bool(given.get("show_values")),
     )
     if last and chosen != named:
         print_text(f"note: following release {last['Number']}: {inputs_text(stack.inputs)}", err=True)
+    _print_warnings(stack, checks_values=interpolate)  # a variable could stand for any value
+    return stack
+
+
+def _print_warnings(stack: Stack, checks_values: bool) -> None:
+    """Print the warnings about the files, without stored values. Raises StackError if a checked value is refused."""
     with hiding(stack.hidden):
-        of_values = check(stack) if interpolate else ()  # a variable could stand for any value
+        of_values = check(stack) if checks_values else ()
         warnings = [hidden_in_warning(warning, stack.hidden) for warning in (*stack.warnings, *of_values)]
     for warning in once_each(warnings):
         print_text(warning, err=True)
-    return stack
 
 
 def read_piped(given: Mapping[str, FlagValue]) -> str:

@@ -16,7 +16,7 @@ def other_inputs(release: api.Release, inputs: api.ReleaseInputs) -> Iterator[st
             yield f"this deployment has other {kind} than release {release['Number']}: {difference}"
 
 
-def suspicious_changes(current: api.ServiceSpec | None, desired: api.ServiceSpec) -> Iterator[str]:
+def emptied_variables(current: api.ServiceSpec | None, desired: api.ServiceSpec) -> Iterator[str]:
     """Yield a warning for variables that become empty."""
     name = desired["Name"]
     before = _variables(current) if current else {}

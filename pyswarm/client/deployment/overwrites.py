@@ -7,7 +7,7 @@ from core.settings.releases import State
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.deployment.checkout import is_older_than
 from pyswarm.client.deployment.desired import DesiredStack
-from pyswarm.client.deployment.other_settings import other_inputs, suspicious_changes
+from pyswarm.client.deployment.other_settings import emptied_variables, other_inputs
 from pyswarm.client.deployment.releases import path_of, releases_read
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.lookups import specs_of
@@ -33,7 +33,7 @@ def warn_of_overwrites(
     _warn_of_older_commit(desired, source, reporter)
     specs = specs_of(existing)
     for spec in desired.services:
-        for warning in suspicious_changes(specs.get(spec["Name"]), spec):
+        for warning in emptied_variables(specs.get(spec["Name"]), spec):
             reporter.warn(f"WARNING: {warning}")
     if last := release_with_inputs(listed):
         for warning in other_inputs(last, desired.source.inputs):

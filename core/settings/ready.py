@@ -21,7 +21,7 @@ MAX_OPEN_PORTS = 20
 
 
 class Speaks(StrEnum):
-    """What a port's response to a request in HTTP/1.1 has shown."""
+    """The protocol of a port, judged by its response to an HTTP/1.1 request."""
 
     HTTP = "http"
     HTTP_2 = "h2c"

@@ -71,7 +71,7 @@ class GatewayTunnel:
 
     @property
     def greeting(self) -> Greeting:
-        """What the login has said about the daemon."""
+        """Return the daemon's greeting, which the gateway has sent with the login."""
         return greeting_in(self.login.get("Greeting", {"Server": "pyswarm"}))
 
     def open(self) -> str:

@@ -17,6 +17,7 @@ from manager.rules.bindings import size_of, tasks_using, users_of
 from manager.rules.data import DataMount, data_mounts, written_data
 from manager.rules.mounts import mounted_by
 from manager.rules.tasks import is_live
+from manager.rules.waits import is_migration
 from manager.state.store import View
 
 
@@ -119,13 +120,18 @@ def _image_names(spec: ServiceSpec) -> set[str]:
 
 
 def check_no_second_writer(view: View, spec: ServiceSpec) -> None:
-    """Raise FailedPrecondition if `stack run` would run the service's own command beside a volume's only writer."""
-    for mounted in mounted_by(Service(spec=spec), 1):
+    """Raise FailedPrecondition if `stack run` would start a second copy of a volume's only writer."""
+    service = Service(spec=spec)
+    deployed = view.service_by_name(spec.name) or service
+    if spec.mode.is_job or is_migration(view, deployed):
+        return
+    for mounted in mounted_by(service, 1):
         volume = view.named(Volume, mounted.name)
         if mounted.is_read_only or settings_of(volume.labels if volume else mounted.labels).sharing is Sharing.ALL:
             continue
         for task, use in tasks_using(view, mounted.name):
-            if is_live(task) and not use.is_read_only:
+            is_copy = task.service_name == spec.name or _is_same_program(spec, ServiceSpec(task=task.spec))
+            if is_copy and is_live(task) and not use.is_read_only:
                 raise FailedPrecondition(
                     f"{task.service_name} is writing to volume {mounted.name}, which allows one writer: name the "
                     f"command to run, such as `pyswarm stack run {spec.name} sh`"

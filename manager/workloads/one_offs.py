@@ -50,7 +50,7 @@ def one_off_spec(view: View, spec: ServiceSpec, suffix: str, size: Sequence[int]
             open_stdin=True,
             health_check=HealthCheck(test=("NONE",)),
             stop_grace_period=_GRACE_PERIOD if own.stop_grace_period is None else own.stop_grace_period,
-            run_options=own.run_options and replace(own.run_options, post_start=(), pre_stop=()),
+            run_options=own.run_options and replace(own.run_options, pre_stop=()),
         ),
         restart=RestartPolicy(condition=RestartCondition.NONE),
         placement=replace(placement, constraints=(*placement.constraints, f"node.id=={node_id}"))

@@ -400,7 +400,10 @@ class ContainerController:
                 running.result()
         except HookError as error:
             await asyncio.wait([container.ended], timeout=_END_TIMEOUT if error.was_interrupted else 0)
-            if not (container.ended.done() and container.ended.result()):  # else the container's failure is the cause
+            has_failed = container.ended.done() and container.ended.result()  # then that is the cause
+            # The command of `stack run` may well end before its hooks do.
+            has_finished = is_one_off(self._task) and error.was_interrupted and container.ended.done()
+            if not (has_failed or has_finished):
                 await self.shutdown()
                 raise
         finally:

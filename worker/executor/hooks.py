@@ -64,7 +64,8 @@ class Hooks:
                 raise HookError(f"{name} {_LOST}")
             if code:
                 text = _shown(output or b"", task.spec, secrets)
-                raise HookError(f"{name} ended with exit code {code}" + (f": {text}" if text else ""), code == _KILLED)
+                message = f"{name} ended with exit code {code}" + (f": {text}" if text else "")
+                raise HookError(message, was_interrupted=code in (_KILLED, _CANNOT_RUN))
 
     def forget(self, task_id: str) -> None:
         if self._folder.is_dir():

@@ -35,6 +35,7 @@ from core.model import (
     TaskState,
     VolumeOptions,
 )
+from core.settings.one_offs import ONE_OFF
 from tests.support.servers.engine_node import SLEEP, Node, make_task
 from tests.support.waiting import eventually
 from worker.executor.containers import NewContainer, NoImage
@@ -307,6 +308,20 @@ async def hook_gets_its_settings_and_its_failure_fails_the_task(node: Node) -> N
     assert status.err.endswith("ended with exit code 4: one 12 /tmp")
     with pytest.raises(UnknownExec):
         await node.backend.execs.state("0" * 64)
+
+
+@case
+async def one_off_command_may_end_before_its_hook(node: Node) -> None:
+    hook = Hook(("sh", "-c", "touch /begun; sleep 99"))
+    for script in ("true", "until [ -e /begun ]; do sleep 0.05; done"):
+        template = {"service_labels": {ONE_OFF: "web"}}
+        task = make_task("sh", "-c", script, template=template, run_options=RunOptions(post_start=(hook,)))
+        task = dataclasses.replace(task, job_iteration=0)
+        node.worker.update([task], [])
+        await node.until(task, TaskState.READY)
+        node.worker.tasks[task.id].attached()
+        status = await node.until(task, TaskState.COMPLETE)
+        assert (status.state, status.err) == (TaskState.COMPLETE, "")
 
 
 @case

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from core.errors import FailedPrecondition, InvalidArgument
-from core.model import NodeState, Service, ServiceSpec, TaskState, Volume
+from core.model import Hook, NodeState, RunOptions, Service, ServiceMode, ServiceSpec, TaskState, Volume
 from manager.hazards.writers import check_no_second_writer
 from manager.workloads.one_offs import one_off_spec
 from tests.support.memory.small_cluster import spec
@@ -84,3 +84,25 @@ def test_own_command_is_refused_only_beside_the_one_writer_of_a_volume(cluster: 
     check_no_second_writer(cluster.store, cluster.deploy(using(mount("media", sharing="all"), name="web")).spec)
     with pytest.raises(FailedPrecondition, match="db is writing to volume data"):
         check_no_second_writer(cluster.store, cluster.deploy(using()).spec)
+
+
+def changed(service: ServiceSpec, **container) -> ServiceSpec:
+    return replace(service, task=replace(service.task, container=replace(service.task.container, **container)))
+
+
+def test_migration_runs_beside_the_writer_of_its_volume(cluster: VolumeCluster):
+    cluster.deploy(using())
+    check_no_second_writer(cluster.store, changed(using(name="migrate"), args=("migrate",)))
+    with pytest.raises(FailedPrecondition, match="db is writing to volume data"):
+        check_no_second_writer(cluster.store, using(name="renamed"))
+
+
+def test_job_is_never_refused(cluster: VolumeCluster):
+    cluster.deploy(using())
+    check_no_second_writer(cluster.store, replace(using(name="import"), mode=ServiceMode.REPLICATED_JOB))
+
+
+def test_job_has_the_post_start_hooks_of_its_service(cluster: VolumeCluster):
+    hooks = (Hook(("prepare",)),)
+    job = run(cluster, changed(spec(), run_options=RunOptions(post_start=hooks, pre_stop=hooks)))
+    assert job.spec.task.container.run_options == RunOptions(post_start=hooks)

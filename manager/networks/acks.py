@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from core.clock import MILLISECOND, SECOND
 from core.logs import logger
 from core.model import Task
+from core.settings.routes import is_router
 from manager.dispatcher.feed import Term, Timer
 from manager.rules.clients import drain_timeout_of
 from manager.rules.nodes import applies_changes, is_silent
@@ -191,7 +192,7 @@ class StopTimer(AckTimer):
 
     def holds_up(self, task: Task) -> bool:
         """Return whether the task's agent should wait for longer than usual, because no other task waits for it."""
-        return self.is_waiting(task.id) and drain_timeout_of(self._store, task) > 0
+        return self.is_waiting(task.id) and (is_router(task) or drain_timeout_of(self._store, task) > 0)
 
     def _check(self, node_id: str) -> None:
         if not applies_changes(self._store.node(node_id)):

@@ -2,16 +2,19 @@
 
 import json
 import shutil
+import time
 from pathlib import Path
 
 import pytest
 
 from core.settings.routes import ROUTER_NAME
+from ingress.plan import START_TIME
 from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
 from tests.support.lab.route_load import route_load
 from tests.support.lab.routes import backend_flags, compose_backend, create_backend, wait_for_status
 from tests.support.lab.stored_images import engine_images
 from tests.support.waiting import wait_for
+from worker.tasks.task_manager import RELEASE_LIMIT
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 
@@ -59,6 +62,24 @@ def test_router_of_one_node_is_updated_without_a_lost_request() -> None:
         assert "8443" in cluster.pyswarm("m1", "service", "history", ROUTER_NAME)
         cluster.pyswarm("m1", "service", "rm", "web")
         wait_for("no container is left", lambda: not cluster.containers("m1", all=True))
+
+
+def test_surplus_router_serves_until_a_slow_node_has_taken_its_clients_away() -> None:
+    with new_hosts(1, 2) as cluster:
+        cluster.form()
+        cluster.pyswarm("m1", "node", "update", "--availability=pause", "w2")  # so it uses the others' routers
+        create_backend(cluster, "web", ROUTE)
+        wait_for_one_task_on_each(cluster, "m1", "w1")
+        slow = cluster.host("w2")
+        wait_for_status(slow, URL)
+        time.sleep(START_TIME)  # until then, a new router may get no connections
+        with route_load("web.test", [slow.address]) as load:
+            with slow.stalled():
+                cluster.pyswarm("m1", "router", "update", "--replicas=1", "--detach")
+                time.sleep(3 * RELEASE_LIMIT)
+            wait_for("one router has ended", lambda: len(router_tasks(cluster)) == 1)
+            load.wait_for_more()
+        assert load.failures == []
 
 
 def test_access_log_is_turned_on_and_a_failing_default_image_is_given_up(tmp_path: Path) -> None:

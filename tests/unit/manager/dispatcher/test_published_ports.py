@@ -3,6 +3,8 @@
 A backend is a task that serves a published port. A released backend may stop.
 """
 
+from dataclasses import replace
+
 import pytest
 
 from core.clock import SECOND
@@ -11,8 +13,10 @@ from core.model import (
     IngressAck,
     IngressChange,
     PortError,
+    TaskSpec,
     TaskState,
 )
+from core.settings.routes import ROUTER_RUNTIME
 from manager.networks import acks
 from manager.networks.port_feed import PortFeed
 from proto import dispatcher_pb2 as pb
@@ -51,6 +55,20 @@ async def test_backend_is_released_after_the_time_limit_if_a_node_does_not_ackno
             while not released.released:
                 released = await one.next("assignments")
             assert list(released.released) == ["a"]
+
+
+@pytest.mark.parametrize(("runtime", "draining"), [(ROUTER_RUNTIME, ["a"]), ("", [])])
+async def test_agent_of_a_router_waits_longer_for_slow_nodes(runtime: str, draining: list[str]) -> None:
+    task = replace(make_task("a", "n1", TaskState.RUNNING, ports=WEB), spec=TaskSpec(runtime=runtime))
+    async with leading() as leader:
+        await leader.put(make_service(ports=WEB), task)
+        async with leader.agent("n1") as one:
+            await one.until_assigned()
+            await leader.put(replace(task, desired_state=TaskState.SHUTDOWN))
+            stop = await one.next("assignments")
+            while not stop.tasks.tasks or stop.kind == pb.Assignments.COMPLETE:
+                stop = await one.next("assignments")
+            assert (list(stop.draining), list(stop.released)) == (draining, [])
 
 
 async def test_error_in_a_broadcast_ends_the_term_so_that_the_dispatcher_is_restarted(monkeypatch) -> None:

@@ -3913,6 +3913,7 @@ class VolumeRuns(_message.Message):
     RELEASE_FIELD_NUMBER: _builtins.int
     FOLLOWS_RESTORE_FIELD_NUMBER: _builtins.int
     WAITS_FOR_FIELD_NUMBER: _builtins.int
+    VANISHED_FIELD_NUMBER: _builtins.int
     run_id: _builtins.str
     started_at: _builtins.int
     finished_at: _builtins.int
@@ -3931,6 +3932,8 @@ class VolumeRuns(_message.Message):
     waits_for: _builtins.str
     @_builtins.property
     def partners(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def vanished(self) -> _containers.RepeatedCompositeFieldContainer[Global___BackupSnapshot]: ...
     def __init__(
         self,
         *,
@@ -3951,10 +3954,11 @@ class VolumeRuns(_message.Message):
         release: _builtins.int = ...,
         follows_restore: _builtins.bool = ...,
         waits_for: _builtins.str = ...,
+        vanished: _abc.Iterable[Global___BackupSnapshot] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_at", b"data_at", "enabled_at", b"enabled_at", "error", b"error", "failures", b"failures", "finished_at", b"finished_at", "follows_restore", b"follows_restore", "has_stopped", b"has_stopped", "hostname", b"hostname", "is_manual", b"is_manual", "partners", b"partners", "pause", b"pause", "place", b"place", "release", b"release", "run_id", b"run_id", "schedule", b"schedule", "started_at", b"started_at", "waits_for", b"waits_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_at", b"data_at", "enabled_at", b"enabled_at", "error", b"error", "failures", b"failures", "finished_at", b"finished_at", "follows_restore", b"follows_restore", "has_stopped", b"has_stopped", "hostname", b"hostname", "is_manual", b"is_manual", "partners", b"partners", "pause", b"pause", "place", b"place", "release", b"release", "run_id", b"run_id", "schedule", b"schedule", "started_at", b"started_at", "vanished", b"vanished", "waits_for", b"waits_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4446,6 +4450,7 @@ class VolumeJob(_message.Message):
     IS_MANUAL_FIELD_NUMBER: _builtins.int
     MIN_KEEP_FIELD_NUMBER: _builtins.int
     RELEASE_FIELD_NUMBER: _builtins.int
+    HAS_DERIVED_PASSWORD_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     kind: _builtins.int
     volume_id: _builtins.str
@@ -4467,6 +4472,7 @@ class VolumeJob(_message.Message):
     is_manual: _builtins.bool
     min_keep: _builtins.str
     release: _builtins.int
+    has_derived_password: _builtins.bool
     @_builtins.property
     def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeImage]: ...
     @_builtins.property
@@ -4500,10 +4506,11 @@ class VolumeJob(_message.Message):
         is_manual: _builtins.bool = ...,
         min_keep: _builtins.str = ...,
         release: _builtins.int = ...,
+        has_derived_password: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["copy_id", b"copy_id", "credentials", b"credentials", "data_at", b"data_at", "generation", b"generation", "id", b"id", "images", b"images", "is_manual", b"is_manual", "keeps_all", b"keeps_all", "kind", b"kind", "labels", b"labels", "min_keep", b"min_keep", "name", b"name", "of_volume", b"of_volume", "partners", b"partners", "peer_addr", b"peer_addr", "peer_id", b"peer_id", "release", b"release", "repository", b"repository", "run_id", b"run_id", "snapshot", b"snapshot", "tag", b"tag", "ticket", b"ticket", "volume_id", b"volume_id", "without_lock", b"without_lock"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copy_id", b"copy_id", "credentials", b"credentials", "data_at", b"data_at", "generation", b"generation", "has_derived_password", b"has_derived_password", "id", b"id", "images", b"images", "is_manual", b"is_manual", "keeps_all", b"keeps_all", "kind", b"kind", "labels", b"labels", "min_keep", b"min_keep", "name", b"name", "of_volume", b"of_volume", "partners", b"partners", "peer_addr", b"peer_addr", "peer_id", b"peer_id", "release", b"release", "repository", b"repository", "run_id", b"run_id", "snapshot", b"snapshot", "tag", b"tag", "ticket", b"ticket", "volume_id", b"volume_id", "without_lock", b"without_lock"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4862,6 +4869,8 @@ class Volume(_message.Message):
     CLUSTER_RESTORES_FIELD_NUMBER: _builtins.int
     RESTORED_AT_FIELD_NUMBER: _builtins.int
     TASK_HOSTNAME_FIELD_NUMBER: _builtins.int
+    DEFAULT_BACKUP_FIELD_NUMBER: _builtins.int
+    REPLACED_AT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     node_id: _builtins.str
     hostname: _builtins.str
@@ -4878,6 +4887,8 @@ class Volume(_message.Message):
     awaits_restore: _builtins.bool
     restored_at: _builtins.int
     task_hostname: _builtins.str
+    default_backup: _builtins.str
+    replaced_at: _builtins.int
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -4930,10 +4941,12 @@ class Volume(_message.Message):
         cluster_restores: _abc.Iterable[_builtins.int] | None = ...,
         restored_at: _builtins.int = ...,
         task_hostname: _builtins.str = ...,
+        default_backup: _builtins.str = ...,
+        replaced_at: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_check", b"backup_check", "left", b"left", "meta", b"meta", "spec", b"spec", "standby", b"standby", "transfer", b"transfer"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_restore", b"awaits_restore", "backup", b"backup", "backup_check", b"backup_check", "cluster_restores", b"cluster_restores", "first_generation", b"first_generation", "generation", b"generation", "has_data", b"has_data", "hostname", b"hostname", "id", b"id", "is_installed", b"is_installed", "left", b"left", "meta", b"meta", "mount_labels", b"mount_labels", "moved_from", b"moved_from", "node_id", b"node_id", "origin", b"origin", "removal_error", b"removal_error", "removals", b"removals", "removed", b"removed", "restored_at", b"restored_at", "service_name", b"service_name", "slot", b"slot", "snapshots", b"snapshots", "spec", b"spec", "standby", b"standby", "task_hostname", b"task_hostname", "transfer", b"transfer"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_restore", b"awaits_restore", "backup", b"backup", "backup_check", b"backup_check", "cluster_restores", b"cluster_restores", "default_backup", b"default_backup", "first_generation", b"first_generation", "generation", b"generation", "has_data", b"has_data", "hostname", b"hostname", "id", b"id", "is_installed", b"is_installed", "left", b"left", "meta", b"meta", "mount_labels", b"mount_labels", "moved_from", b"moved_from", "node_id", b"node_id", "origin", b"origin", "removal_error", b"removal_error", "removals", b"removals", "removed", b"removed", "replaced_at", b"replaced_at", "restored_at", b"restored_at", "service_name", b"service_name", "slot", b"slot", "snapshots", b"snapshots", "spec", b"spec", "standby", b"standby", "task_hostname", b"task_hostname", "transfer", b"transfer"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4951,6 +4964,7 @@ class BackupTarget(_message.Message):
     PASSED_CHECKS_FIELD_NUMBER: _builtins.int
     FAILED_REPOSITORIES_FIELD_NUMBER: _builtins.int
     DAMAGED_REPOSITORIES_FIELD_NUMBER: _builtins.int
+    CLUSTER_SNAPSHOTS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     passed_checks: _builtins.int
     @_builtins.property
@@ -4965,6 +4979,8 @@ class BackupTarget(_message.Message):
     def failed_repositories(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def damaged_repositories(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def cluster_snapshots(self) -> _containers.RepeatedCompositeFieldContainer[Global___BackupSnapshot]: ...
     def __init__(
         self,
         *,
@@ -4976,10 +4992,11 @@ class BackupTarget(_message.Message):
         passed_checks: _builtins.int = ...,
         failed_repositories: _abc.Iterable[_builtins.str] | None = ...,
         damaged_repositories: _abc.Iterable[_builtins.str] | None = ...,
+        cluster_snapshots: _abc.Iterable[Global___BackupSnapshot] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["check", b"check", "cluster_backup", b"cluster_backup", "meta", b"meta", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["check", b"check", "cluster_backup", b"cluster_backup", "damaged_repositories", b"damaged_repositories", "failed_repositories", b"failed_repositories", "id", b"id", "meta", b"meta", "passed_checks", b"passed_checks", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["check", b"check", "cluster_backup", b"cluster_backup", "cluster_snapshots", b"cluster_snapshots", "damaged_repositories", b"damaged_repositories", "failed_repositories", b"failed_repositories", "id", b"id", "meta", b"meta", "passed_checks", b"passed_checks", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -6489,6 +6506,7 @@ class ReleasedService(_message.Message):
     PLAN_FIELD_NUMBER: _builtins.int
     VOLUMES_FIELD_NUMBER: _builtins.int
     WAS_STOPPED_FIELD_NUMBER: _builtins.int
+    REPLACED_VOLUMES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     action: _builtins.str
     is_one_shot: _builtins.bool
@@ -6506,6 +6524,8 @@ class ReleasedService(_message.Message):
     def plan(self) -> Global___UpdatePlan: ...
     @_builtins.property
     def volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def replaced_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -6522,10 +6542,11 @@ class ReleasedService(_message.Message):
         plan: Global___UpdatePlan | None = ...,
         volumes: _abc.Iterable[_builtins.str] | None = ...,
         was_stopped: _builtins.bool = ...,
+        replaced_volumes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_replicas", b"_replicas", "plan", b"plan", "replicas", b"replicas"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_replicas", b"_replicas", "action", b"action", "after", b"after", "awaits", b"awaits", "conflict", b"conflict", "had_completed", b"had_completed", "is_one_shot", b"is_one_shot", "is_removed_last", b"is_removed_last", "name", b"name", "plan", b"plan", "replicas", b"replicas", "spared", b"spared", "volumes", b"volumes", "was_stopped", b"was_stopped"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_replicas", b"_replicas", "action", b"action", "after", b"after", "awaits", b"awaits", "conflict", b"conflict", "had_completed", b"had_completed", "is_one_shot", b"is_one_shot", "is_removed_last", b"is_removed_last", "name", b"name", "plan", b"plan", "replaced_volumes", b"replaced_volumes", "replicas", b"replicas", "spared", b"spared", "volumes", b"volumes", "was_stopped", b"was_stopped"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__replicas: _TypeAlias = _typing.Literal["replicas"]  # noqa: Y015
     _WhichOneofArgType__replicas: _TypeAlias = _typing.Literal["_replicas", b"_replicas"]  # noqa: Y015
@@ -7674,10 +7695,12 @@ class UserSpec(_message.Message):
     ISSUER_FIELD_NUMBER: _builtins.int
     CLAIMS_FIELD_NUMBER: _builtins.int
     ACCOUNT_FIELD_NUMBER: _builtins.int
+    IS_SUSPENDED_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     email: _builtins.str
     issuer: _builtins.str
     account: _builtins.str
+    is_suspended: _builtins.bool
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
@@ -7694,10 +7717,11 @@ class UserSpec(_message.Message):
         issuer: _builtins.str = ...,
         claims: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         account: _builtins.str = ...,
+        is_suspended: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["account", b"account", "claims", b"claims", "email", b"email", "grants", b"grants", "issuer", b"issuer", "labels", b"labels", "name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["account", b"account", "claims", b"claims", "email", b"email", "grants", b"grants", "is_suspended", b"is_suspended", "issuer", b"issuer", "labels", b"labels", "name", b"name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -89,6 +89,8 @@ class VolumeRuns:
     """Whether a user has restored the volume since its last backup, whose data may be what the user has replaced."""
     waits_for: str = ""
     """What keeps the running backup from stopping the volume's tasks. Its node has no job for it meanwhile."""
+    vanished: tuple[BackupSnapshot, ...] = ()
+    """The snapshots that the target has lost, oldest first, until they return or an admin accepts the loss."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,6 +147,8 @@ class BackupTarget:
     """The names of the repositories whose latest check has failed."""
     damaged_repositories: tuple[str, ...] = ()
     """Those of `failed_repositories` in which a check has found errors."""
+    cluster_snapshots: tuple[BackupSnapshot, ...] = ()
+    """The cluster's newest own snapshots, oldest first."""
 
     def repository(self, name: str) -> str:
         return repository_url(self.spec.url, name)

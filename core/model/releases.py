@@ -118,6 +118,8 @@ class ReleasedService:
     """The volumes and paths with data on which a new image had started when the revert began. Empty under `swarm`."""
     was_stopped: bool = False
     """Whether a deployment has found the service stopped. It starts the service, and its revert stops it again."""
+    replaced_volumes: tuple[str, ...] = ()
+    """For a migration: the volumes whose data was replaced after its last run."""
 
 
 @dataclass(frozen=True, slots=True)

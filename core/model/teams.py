@@ -59,6 +59,8 @@ class UserSpec:
     """What the ID tokens of that issuer must have."""
     account: str = ""
     """Names a person instead of `email`: the provider's issuer, a space, and the subject."""
+    is_suspended: bool = False
+    """Whether logins through OIDC wait for an admin, because the cluster was restored from a backup."""
 
 
 @dataclass(frozen=True, slots=True)

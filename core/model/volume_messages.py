@@ -196,7 +196,9 @@ class VolumeJob:
     """The volume's settings, for `core.settings.volumes.settings_of`."""
     repository: str = ""
     credentials: bytes = field(default=b"", repr=False)
-    """The data of the backup target's secret."""
+    """The data of the backup target's secret. Empty for a CHECK_BACKUP that only looks for the file of `snapshot`."""
+    has_derived_password: bool = False
+    """Whether the password in `credentials` opens only this repository, and only after a manager has added its key."""
     tag: str = ""
     """For BACKUP: the tag of the new snapshot. Retention applies only to snapshots with this tag. For
     CHECK_BACKUP, and RESTORE from LATEST: if set, only snapshots of the volume in this tag count."""

@@ -172,6 +172,10 @@ class Volume:
     """When a user last restored the volume."""
     task_hostname: str = ""
     """The `Task.hostname` of the service `service_name`. It outlives the service's tasks."""
+    default_backup: str = ""
+    """The cluster's backup plan, if it covers the volume. A label takes precedence."""
+    replaced_at: int = 0
+    """When the volume last got other data than by a user's restore: by an adoption, an empty start or a recovery."""
 
     @property
     def labels(self) -> Mapping[str, str]:

@@ -56,7 +56,7 @@ MOVED: Mapping[type, tuple[str, ...]] = {
     ReleaseWatch: ("passed_at", "repeated_at"),
     Trial: ("step_started_at",),
     UpdateStatus: ("started_at", "completed_at"),
-    Volume: ("restored_at",),
+    Volume: ("restored_at", "replaced_at"),
     VolumeRuns: ("started_at", "finished_at", "enabled_at"),
     VolumeTransfer: ("started_at", "step_at"),
 }

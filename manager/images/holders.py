@@ -6,9 +6,12 @@ from itertools import islice
 
 from core.clock import SECOND
 from core.docker.image_cache import is_replaceable
-from core.model import Availability, Image, ImageHolder, ImageSpec, Node, NodeState, Role
+from core.docker.images import PROJECT_PATH, reference_of
+from core.model import Availability, Image, ImageHolder, ImageSpec, Node, NodeState, Role, Service
 from manager.images.cache import is_private
 from manager.rules.nodes import follows_orders, is_outdated
+from manager.rules.sidecars import main_of
+from manager.rules.tasks import suits_group
 from manager.state.store import PENDING, View
 
 COPIES = 3
@@ -81,7 +84,8 @@ def lacking_holders(view: View, image: Image, now: int) -> int:
     way, and MAX_LATE limits the further traffic.
     """
     times = late_times(view, image)
-    return COPIES - len(copies_of(view, image)) - len(times) + min(MAX_LATE, sum(at <= now for at in times))
+    copies = _allowed(view, image, copies_of(view, image))
+    return COPIES - len(copies) - len(times) + min(MAX_LATE, sum(at <= now for at in times))
 
 
 def wanted_copies(view: View, image: Image) -> int:
@@ -89,21 +93,25 @@ def wanted_copies(view: View, image: Image) -> int:
     return max(1, len(list(islice(filter(has_connected, _possible_holders(view, image)), COPIES))))
 
 
-def first_copies(view: View) -> int:
+def first_copies(view: View, image: Image) -> int:
     """Return how many copies a push waits for."""
-    return max(1, len(list(islice(filter(_can_copy, view.nodes()), FIRST_COPIES))))
+    return max(1, len(list(islice(filter(_can_copy, _possible_holders(view, image)), FIRST_COPIES))))
 
 
 def next_holders(view: View, image: Image, now: int) -> tuple[ImageHolder, ...]:
     """Return the holders that the image should have now.
 
     A holder that is down, late or has failed is dropped only when enough other copies exist, because it may have the
-    last copy of a blob. New holders are added only while they can fetch from a complete copy.
+    last copy of a blob. One that may not hold the image is dropped as soon as one that may has a copy. New holders
+    are added only while they can fetch from a complete copy.
     """
     copies = copies_of(view, image)
-    if len(copies) >= COPIES:
-        return tuple(copies[:COPIES])
+    allowed_copies = _allowed(view, image, copies)
+    if len(allowed_copies) >= COPIES:
+        return allowed_copies[:COPIES]
     kept = tuple(holder for holder in image.holders if view.node(holder.node_id) is not None)
+    if allowed_copies:
+        kept = _allowed(view, image, kept)
     lacking = lacking_holders(view, image, now)
     if not copies or lacking <= 0 or sum(bool(holder.error) for holder in kept) >= MAX_FAILED:
         return kept
@@ -128,6 +136,22 @@ def _best_candidates(view: View, image: Image, count: int) -> list[Node]:
 
 
 def _possible_holders(view: View, image: Image) -> Iterable[Node]:
-    """Only managers hold the copy of a registry's private image, because only they have its credentials."""
-    nodes = view.nodes()
-    return (node for node in nodes if node.role is Role.MANAGER) if is_private(image) else nodes
+    return (node for node in view.nodes() if _may_hold(view, image, node))
+
+
+def _allowed(view: View, image: Image, holders: Iterable[ImageHolder]) -> tuple[ImageHolder, ...]:
+    return tuple(item for item in holders if (node := view.node(item.node_id)) and _may_hold(view, image, node))
+
+
+def _may_hold(view: View, image: Image, node: Node) -> bool:
+    """Return whether the node may keep a copy.
+
+    Only managers have the credentials for a registry's private image. A project's files may contain keys, so a worker
+    gets them only if it could run a service that mounts them.
+    """
+    if node.role is Role.MANAGER:
+        return True
+    if PROJECT_PATH not in image.spec.labels:
+        return not is_private(image)
+    users = view.find(Service, "image", reference_of(image.spec))
+    return any(suits_group(view, node, main_of(view, service) or service) for service in users)

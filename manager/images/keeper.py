@@ -5,8 +5,8 @@ from dataclasses import replace
 from heapq import heappop, heappush
 
 from core.clock import MILLISECOND, SECOND
-from core.docker.images import KEPT_BUILDS, MIN_AGE, is_cluster_image, split_reference
-from core.model import Image, Node, Release
+from core.docker.images import KEPT_BUILDS, MIN_AGE, PROJECT_PATH, images_of, is_cluster_image, split_reference
+from core.model import Image, Node, Release, Service, Team
 from manager.images.catalog import prune_images
 from manager.images.holders import is_candidate, is_up, lacking_holders, late_times, next_holders
 from manager.images.usage import abandoned_names, last_upload, users_by_image
@@ -49,6 +49,10 @@ class ImageKeeper:
                 self._images.add(event.object.id)
             elif isinstance(event.object, Node):
                 self._node_changed(tx, event, event.object)
+            elif isinstance(event.object, Service):
+                self._service_changed(tx, event, event.object)
+            elif isinstance(event.object, Team):
+                self._check_project_files(tx)
             elif isinstance(release := event.old or event.object, Release):
                 self._release_changed(tx, release, now)
         if self._clean_up_at is None:
@@ -70,6 +74,19 @@ class ImageKeeper:
             self._images.extend(image.id for image in tx.find(Image, "node", node.id))
         if is_candidate(node) and (old is None or not is_candidate(old)):
             self._images.extend(self._incomplete)
+        if old is not None and (old.role, old.spec.labels) != (node.role, node.spec.labels):
+            self._check_project_files(tx)
+
+    def _service_changed(self, tx: Transaction, event: Event, service: Service) -> None:
+        """Check the holders of the service's project files, which depend on its constraints."""
+        old = event.old if isinstance(event.old, Service) else service
+        if event.kind is EventKind.UPDATE and old.spec_version == service.spec_version:
+            return
+        images = (tx.named(Image, name) for name in (*images_of(old.spec.task), *images_of(service.spec.task)))
+        self._images.extend(image.id for image in images if image and PROJECT_PATH in image.spec.labels)
+
+    def _check_project_files(self, tx: Transaction) -> None:
+        self._images.extend(image.id for image in tx.all(Image) if PROJECT_PATH in image.spec.labels)
 
     def _release_changed(self, tx: Transaction, before: Release, now: int) -> None:
         """Let the next clean-up delete the builds of a removed stack that had a ttl."""

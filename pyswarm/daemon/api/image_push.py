@@ -102,7 +102,7 @@ async def _wait_for_copies(node: NodeApi, image_id: str, copy_time: float) -> No
         image = view.get(Image, image_id)
         if image is None:
             raise NotFound("the image was removed during the push: push it again")
-        copies, needed = len(holders.copies_of(view, image)), holders.first_copies(view)
+        copies, needed = len(holders.copies_of(view, image)), holders.first_copies(view, image)
         if copies >= needed:
             return
         watch.note_copying([holder.node_id for holder in holders.copying(view, image)], clock())

@@ -12,6 +12,7 @@ from core.model import (
     Availability,
     Blob,
     Image,
+    ImageHolder,
     ImageStatus,
     Node,
     NodeSpec,
@@ -45,6 +46,39 @@ def test_holders_are_managers_first(nodes, holders):
     assert cluster.holders(cluster.push()) == holders
 
 
+def test_project_files_go_only_to_managers_and_to_nodes_that_could_run_their_service():
+    cluster = ImageCluster("m1 a b")
+    files = cluster.push(labels={PROJECT_PATH: "./certs"})
+    assert (cluster.holders(files), first_copies(cluster.store, cluster.image(files))) == ("m1", 1)
+    service = cluster.create(cluster.using(files, placement=Placement(("node.labels.edge==yes",))))
+    cluster.settle()
+    assert (cluster.holders(files), problem_of(cluster.store, cluster.image(files))) == ("m1", "")
+    for labels, holders in (({"edge": "yes"}, "b m1"), ({}, "m1")):
+        cluster.change_node("b", spec=NodeSpec(labels=labels))
+        cluster.settle()
+        cluster.copied(files)
+        assert cluster.holders(files) == holders
+    cluster.update(service.id, cluster.using(files))
+    cluster.settle()
+    cluster.copied(files)
+    assert cluster.holders(files) == "a b m1"
+    cluster.remove_service(service.id)
+    cluster.settle()
+    assert cluster.holders(files) == "m1"
+
+
+def test_excluded_node_keeps_project_files_until_another_holder_has_them():
+    cluster = ImageCluster("m1 a b c")
+    files = cluster.push(labels={PROJECT_PATH: "./certs"})
+    on_workers = tuple(ImageHolder(name, cluster.now, is_complete=True) for name in "abc")
+    cluster.write(lambda tx: tx.change(cluster.image(files), holders=on_workers))
+    cluster.change_leader()
+    cluster.settle()
+    assert cluster.holders(files) == "a b c m1"
+    cluster.copied(files)
+    assert cluster.holders(files) == "m1"
+
+
 def test_holders_of_an_earlier_build_are_preferred():
     cluster = ImageCluster("m1 x y")
     cluster.copied(cluster.push(1))
@@ -56,9 +90,9 @@ def test_node_of_another_version_holds_copies_only_after_its_upgrade():
     cluster = ImageCluster("m1 old")
     cluster.change_node("old", other_version_since=1)
     image = cluster.push()
-    assert (cluster.holders(image), first_copies(cluster.store)) == ("m1", 1)
+    assert (cluster.holders(image), first_copies(cluster.store, cluster.image(image))) == ("m1", 1)
     cluster.change_node("old", other_version_since=0)
-    assert (cluster.holders(image), first_copies(cluster.store)) == ("m1 old", 2)
+    assert (cluster.holders(image), first_copies(cluster.store, cluster.image(image))) == ("m1 old", 2)
 
 
 def test_down_and_drained_workers_are_avoided():
@@ -158,11 +192,14 @@ def test_last_holder_of_a_needed_image_is_removed_only_by_force(use):
         cluster.write(lambda tx: remove_node(tx, name, force, (), cluster.now))
 
     cluster = ImageCluster("a b c")
-    cluster.copied(image := cluster.push(labels={PROJECT_PATH: "./html"} if use == "files" else None), "b")
-    if use == "service":
-        cluster.create(cluster.using(image))
+    image = cluster.push(labels={PROJECT_PATH: "./html"} if use == "files" else None)
+    service = cluster.create(cluster.using(image)) if use != "none" else None
+    cluster.settle()
+    cluster.copied(image, "b")
     for name in "abc":
         cluster.set_state(name, NodeState.DOWN)
+    if use == "files":
+        cluster.remove_service(service.id)
     assert not order_for(cluster.store, cluster.image(image), "a").is_last_copy
     remove("b")
     assert [order_for(cluster.store, cluster.image(image), name).is_last_copy for name in "ac"] == [True, False]

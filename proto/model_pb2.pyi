@@ -6435,6 +6435,7 @@ class ReleaseInputs(_message.Message):
     HAS_STORED_VARIABLES_FIELD_NUMBER: _builtins.int
     HAS_NAMED_FILES_FIELD_NUMBER: _builtins.int
     VARIABLE_DIGESTS_FIELD_NUMBER: _builtins.int
+    SERVICES_FIELD_NUMBER: _builtins.int
     has_stored_variables: _builtins.bool
     has_named_files: _builtins.bool
     @_builtins.property
@@ -6445,6 +6446,8 @@ class ReleaseInputs(_message.Message):
     def env_files(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def variable_digests(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    @_builtins.property
+    def services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -6454,10 +6457,11 @@ class ReleaseInputs(_message.Message):
         has_stored_variables: _builtins.bool = ...,
         has_named_files: _builtins.bool = ...,
         variable_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        services: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["env_files", b"env_files", "files", b"files", "has_named_files", b"has_named_files", "has_stored_variables", b"has_stored_variables", "profiles", b"profiles", "variable_digests", b"variable_digests"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["env_files", b"env_files", "files", b"files", "has_named_files", b"has_named_files", "has_stored_variables", b"has_stored_variables", "profiles", b"profiles", "services", b"services", "variable_digests", b"variable_digests"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -7148,6 +7152,7 @@ class ReleaseRequest(_message.Message):
     CREDENTIALS_FIELD_NUMBER: _builtins.int
     TTL_FIELD_NUMBER: _builtins.int
     RESTARTED_FIELD_NUMBER: _builtins.int
+    REMOVED_FIELD_NUMBER: _builtins.int
     stack: _builtins.str
     prune: _builtins.bool
     is_rollback: _builtins.bool
@@ -7168,6 +7173,8 @@ class ReleaseRequest(_message.Message):
     def credentials(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
     def restarted(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def removed(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -7184,10 +7191,11 @@ class ReleaseRequest(_message.Message):
         credentials: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         ttl: _builtins.int | None = ...,
         restarted: _abc.Iterable[_builtins.str] | None = ...,
+        removed: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_ttl", b"_ttl", "options", b"options", "ttl", b"ttl"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ttl", b"_ttl", "configs", b"configs", "credentials", b"credentials", "is_rollback", b"is_rollback", "networks", b"networks", "options", b"options", "prune", b"prune", "restarted", b"restarted", "rollback_to", b"rollback_to", "run_jobs", b"run_jobs", "secrets", b"secrets", "services", b"services", "stack", b"stack", "ttl", b"ttl"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ttl", b"_ttl", "configs", b"configs", "credentials", b"credentials", "is_rollback", b"is_rollback", "networks", b"networks", "options", b"options", "prune", b"prune", "removed", b"removed", "restarted", b"restarted", "rollback_to", b"rollback_to", "run_jobs", b"run_jobs", "secrets", b"secrets", "services", b"services", "stack", b"stack", "ttl", b"ttl"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__ttl: _TypeAlias = _typing.Literal["ttl"]  # noqa: Y015
     _WhichOneofArgType__ttl: _TypeAlias = _typing.Literal["_ttl", b"_ttl"]  # noqa: Y015

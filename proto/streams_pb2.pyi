@@ -152,6 +152,7 @@ class StreamRequest(_message.Message):
     USAGE_MINUTE_FIELD_NUMBER: _builtins.int
     USAGE_HISTORY_FIELD_NUMBER: _builtins.int
     IMAGE_PROGRESS_FIELD_NUMBER: _builtins.int
+    PROJECT_FILES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def engine_call(self) -> Global___EngineCall: ...
     @_builtins.property
@@ -188,6 +189,10 @@ class StreamRequest(_message.Message):
     def image_progress(self) -> Global___ImageProgressRequest:
         """answered with one `image_progress` frame"""
 
+    @_builtins.property
+    def project_files(self) -> Global___ProjectFilesRequest:
+        """answered with JSON in `data` frames"""
+
     def __init__(
         self,
         *,
@@ -201,12 +206,13 @@ class StreamRequest(_message.Message):
         usage_minute: _usage_pb2.UsageMinute | None = ...,
         usage_history: _usage_pb2.UsageHistoryRequest | None = ...,
         image_progress: Global___ImageProgressRequest | None = ...,
+        project_files: Global___ProjectFilesRequest | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["audit", b"audit", "engine_call", b"engine_call", "facts", b"facts", "image_progress", b"image_progress", "kind", b"kind", "port_connection", b"port_connection", "swarm_containers", b"swarm_containers", "swarm_leave", b"swarm_leave", "usage", b"usage", "usage_history", b"usage_history", "usage_minute", b"usage_minute"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["audit", b"audit", "engine_call", b"engine_call", "facts", b"facts", "image_progress", b"image_progress", "kind", b"kind", "port_connection", b"port_connection", "project_files", b"project_files", "swarm_containers", b"swarm_containers", "swarm_leave", b"swarm_leave", "usage", b"usage", "usage_history", b"usage_history", "usage_minute", b"usage_minute"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["audit", b"audit", "engine_call", b"engine_call", "facts", b"facts", "image_progress", b"image_progress", "kind", b"kind", "port_connection", b"port_connection", "swarm_containers", b"swarm_containers", "swarm_leave", b"swarm_leave", "usage", b"usage", "usage_history", b"usage_history", "usage_minute", b"usage_minute"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["audit", b"audit", "engine_call", b"engine_call", "facts", b"facts", "image_progress", b"image_progress", "kind", b"kind", "port_connection", b"port_connection", "project_files", b"project_files", "swarm_containers", b"swarm_containers", "swarm_leave", b"swarm_leave", "usage", b"usage", "usage_history", b"usage_history", "usage_minute", b"usage_minute"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["engine_call", "port_connection", "usage", "facts", "swarm_leave", "swarm_containers", "audit", "usage_minute", "usage_history", "image_progress"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["engine_call", "port_connection", "usage", "facts", "swarm_leave", "swarm_containers", "audit", "usage_minute", "usage_history", "image_progress", "project_files"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -618,6 +624,31 @@ class ListeningSocket(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ListeningSocket: _TypeAlias = ListeningSocket  # noqa: Y015
+
+@_typing.final
+class ProjectFilesRequest(_message.Message):
+    """Asks for the versions that these paths have in a volume. Without paths, asks which files of a project it was given."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VOLUME_FIELD_NUMBER: _builtins.int
+    PATHS_FIELD_NUMBER: _builtins.int
+    volume: _builtins.str
+    @_builtins.property
+    def paths(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]: ...
+    def __init__(
+        self,
+        *,
+        volume: _builtins.str = ...,
+        paths: _abc.Iterable[_builtins.bytes] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["paths", b"paths", "volume", b"volume"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ProjectFilesRequest: _TypeAlias = ProjectFilesRequest  # noqa: Y015
 
 @_typing.final
 class ImageProgressRequest(_message.Message):

@@ -33,6 +33,8 @@ class ReleaseInputs:
     """Whether flags, the shell or the stored variables chose files, and not only the folder's contents."""
     variable_digests: Mapping[str, str] = field(default_factory=dict, repr=False)
     """Those of the stored variables, by their names. Empty if only some services were deployed."""
+    services: tuple[str, ...] = ()
+    """The names of the services that these files and profiles describe. Empty in records of 0.7.0 and earlier."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -267,6 +269,8 @@ class ReleaseRequest:
     """The time after which the leader removes the stack; 0 ends an earlier ttl."""
     restarted: tuple[str, ...] = ()
     """The names of the services of a restart; empty for all that run."""
+    removed: tuple[str, ...] = ()
+    """The names of the services that a deployment removes without `prune`, unless it has them in `services`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,6 +2,8 @@
 
 import ctypes
 import os
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 _CLOSE_ON_EXEC = 1
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -17,3 +19,12 @@ def create_memory_file(label: str) -> int:
         number = ctypes.get_errno()
         raise OSError(number, os.strerror(number))
     return descriptor
+
+
+@contextmanager
+def file_in_memory(name: str, content: bytes) -> Iterator[str]:
+    """Yield the path of a private file that reaches no disk. It also serves programs that inherit no descriptors."""
+    with os.fdopen(create_memory_file(name), "wb", buffering=0) as file:
+        os.fchmod(file.fileno(), 0o600)
+        file.write(content)
+        yield f"/proc/{os.getpid()}/fd/{file.fileno()}"

@@ -1,9 +1,12 @@
 """Reads the secret of a backup target, which has restic's environment variables."""
 
+import hashlib
+import hmac
 import re
 from base64 import b64decode, b64encode
 from collections.abc import Mapping
 from contextlib import suppress
+from functools import lru_cache
 
 from core.errors import InvalidArgument
 from core.text import decode_text
@@ -51,6 +54,20 @@ def parse(data: bytes) -> dict[str, str]:
     if not variables.get(PASSWORD):
         raise InvalidArgument(f"the secret has no password for the backups: add a line {PASSWORD}=...")
     return variables
+
+
+def for_repository(data: bytes, name: str) -> bytes:
+    """Return the secret with a derived password, which is meant for only the named repository. Raises like `parse`."""
+    password = hmac.digest(_stretched(parse(data)[PASSWORD]), name.encode(), "sha256").hex()
+    lines = (_LINE.fullmatch(text.strip()) for text in decode_text(data, "the secret").split("\n"))
+    others = [line[0] for line in lines if line and line[1] != PASSWORD]
+    return "\n".join([f"{PASSWORD}={password}", *others]).encode()
+
+
+@lru_cache(maxsize=32)
+def _stretched(password: str) -> bytes:
+    """Return a key for the password. As in restic, scrypt makes it slow to guess the password from the result."""
+    return hashlib.scrypt(password.encode(), salt=b"pyswarm repositories", n=1 << 15, r=8, p=1, maxmem=64 << 20)
 
 
 def lines_with_false_comments(data: bytes) -> list[int]:

@@ -49,12 +49,14 @@ from manager.state.log_keys import with_log_key
 from manager.state.replicator import Replicator
 from manager.state.store import Commit, Store, Transaction
 from manager.state_migrations import needs_migration
+from manager.storage.repository_service import RepositoriesServicer, Restic
 from manager.streams.logbroker import LogBroker
 from manager.streams.node_streams import OPEN_SECONDS, Streams
 from manager.streams.watch import StoreWithHistory, Watches
 from manager.workloads.autoscaler.readings import Readings
 from manager.workloads.autoscaler.sampler import UsageSampler
 from proto.attachments_pb2_grpc import add_AttachmentsServicer_to_server
+from proto.backups_pb2_grpc import add_RepositoriesServicer_to_server
 from proto.ca_pb2_grpc import add_NodeCAServicer_to_server
 from proto.dispatcher_pb2_grpc import add_DispatcherServicer_to_server
 from proto.raft_pb2_grpc import add_RaftServicer_to_server
@@ -79,11 +81,13 @@ class Manager:
         *,
         bootstrap: bool,
         downloader: Downloader | None = None,
+        restic: Restic | None = None,
         leader_work: "Callable[[Manager], Mapping[str, Part]]" = lambda manager: {},
     ) -> None:
         self.store = Store()
         self._watches = Watches(self.store)
         self._config = config
+        self._restic = restic
         self._leader_work = leader_work
         self._credentials = credentials
         self._raft = with_log_key(
@@ -271,6 +275,8 @@ class Manager:
         add_StreamsServicer_to_server(self.streams, server)
         attachments = AttachmentsServicer(self.store, self.replicator, self._until_connected)
         add_AttachmentsServicer_to_server(attachments, server)
+        if self._restic is not None:
+            add_RepositoriesServicer_to_server(RepositoriesServicer(self.store, self._restic), server)
         joining = bootstrap_server(self.authority, clock)
         for each, port, credentials in (
             (server, config.listen_port, self._credentials.server_credentials()),

@@ -20,10 +20,10 @@ from core.settings.volumes import BackupMode
 from core.text import printable
 from worker.volumes import expiry, local_copy, trees
 from worker.volumes.engine import Pauses, RunningContainer
-from worker.volumes.interfaces import Report, Storage, VolumeError
+from worker.volumes.interfaces import Managers, Report, Storage, VolumeError
 from worker.volumes.job_sets import JobSets, Member
 from worker.volumes.mirror import Mirrors, PointInTimeCopy, engine_errors
-from worker.volumes.restic import Repository, ResticError
+from worker.volumes.restic import Repository, stored_snapshots
 from worker.volumes.restic_output import Fault
 from worker.volumes.snapshot_choice import choose_snapshot, matching_partner, without_partners
 
@@ -65,10 +65,11 @@ class _Upload(NamedTuple):
 class Backups:
     """`cache` is the folder for restic's cache."""
 
-    def __init__(self, storage: Storage, pauses: Pauses, mirrors: Mirrors, cache: Path) -> None:
+    def __init__(self, storage: Storage, pauses: Pauses, mirrors: Mirrors, managers: Managers, cache: Path) -> None:
         self._storage = storage
         self._pauses = pauses
         self._mirrors = mirrors
+        self._managers = managers
         self._cache = cache
         self._restores = asyncio.Semaphore(_RESTORES_AT_ONCE)
         self._limits: defaultdict[str, _TargetLimits] = defaultdict(_TargetLimits)
@@ -83,7 +84,7 @@ class Backups:
         for job, _ in members:
             await self._storage.folder(job)
             async with self._limits_of(job).reads:
-                await self._repository(job).open(create=True)  # first, so that no container is paused in vain
+                await self._open(job, create=True)  # first, so that no container is paused in vain
         await self._discard_partial_backups([job for job, _ in members])
         async with AsyncExitStack() as upload_slot:
             async with self._sources(members) as sources:
@@ -149,6 +150,22 @@ class Backups:
     def _repository(self, job: VolumeJob) -> Repository:
         return Repository(job.repository, job.credentials, self._cache)
 
+    async def _open(self, job: VolumeJob, *, create: bool = False) -> None:
+        """Open the job's repository. For a derived password, a manager creates it, so that the user's opens it too."""
+        repository = self._repository(job)
+        if not job.has_derived_password:
+            await repository.open(create=create)
+            return
+        faults = (Fault.PASSWORD, Fault.MISSING) if create else (Fault.PASSWORD,)
+        if await repository.opens_without(faults):
+            return
+        await self._managers.add_key(job)
+        if not await repository.opens_without(faults):
+            raise VolumeError(
+                "this node and the managers see different repositories on the backup target: mount its folder on all "
+                "nodes, or use a target such as S3 or SFTP"
+            )
+
     def _limits_of(self, job: VolumeJob) -> _TargetLimits:
         return self._limits[_target_url(job)]
 
@@ -164,7 +181,7 @@ class Backups:
     async def _find(self, job: VolumeJob) -> tuple[Repository, BackupSnapshot]:
         repository = self._repository(job)
         async with self._limits_of(job).reads:
-            await repository.open()
+            await self._open(job)
             snapshots = await repository.snapshots()
             chosen = choose_snapshot(snapshots, job, time.time_ns())
             # The managers know only of complete backups, except after a recovery.
@@ -175,13 +192,11 @@ class Backups:
         return repository, chosen
 
     async def _snapshots_of_partner(self, job: VolumeJob, name: str) -> list[BackupSnapshot]:
-        repository = Repository(f"{_target_url(job)}/{name}", job.credentials, self._cache)
         try:
-            await repository.open()
-            return await repository.snapshots()
-        except ResticError as error:
-            if error.fault is Fault.MISSING:
-                return []
+            if job.has_derived_password:
+                return await self._managers.snapshots_of_partner(job, name)
+            return await snapshots_beside(job, name, self._cache)
+        except VolumeError as error:
             raise VolumeError(
                 f"cannot find the matching backup of {name}, so choose one with --from: {error}"
             ) from None
@@ -304,6 +319,11 @@ class Backups:
                 problem = str(error)
             await trees.delete(links)
         raise VolumeError(f"cannot read the standby copy: {problem}")
+
+
+async def snapshots_beside(job: VolumeJob, name: str, cache: Path) -> list[BackupSnapshot]:
+    """Return the snapshots of the named volume on the job's target. Raises VolumeError."""
+    return await stored_snapshots(Repository(f"{_target_url(job)}/{name}", job.credentials, cache))
 
 
 def _target_url(job: VolumeJob) -> str:

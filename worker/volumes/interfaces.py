@@ -5,7 +5,7 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Protocol
 
-from core.model import CopyKind, VolumeImage, VolumeJob, VolumeJobStatus
+from core.model import BackupSnapshot, CopyKind, VolumeImage, VolumeJob, VolumeJobStatus
 
 
 class VolumeError(Exception):
@@ -59,6 +59,16 @@ class Storage(Protocol):
     def hold(self, name: str) -> AbstractContextManager[None]:
         """Keep tasks that use the volume from starting until the block ends."""
         ...
+
+
+class Managers(Protocol):
+    """Does the steps of a job with a derived password that need the target's own. Each method may raise VolumeError."""
+
+    async def add_key(self, job: VolumeJob) -> None:
+        """Let the job's password open its repository. For a backup, create the repository if it is missing."""
+        ...
+
+    async def snapshots_of_partner(self, job: VolumeJob, name: str) -> list[BackupSnapshot]: ...
 
 
 Report = Callable[[VolumeJobStatus], None]

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from core.errors import InvalidArgument
 from core.linux.filesystems import is_on_network
+from core.memory_files import file_in_memory
 from core.model import BackupSnapshot
 from core.settings import backup_credentials
 from worker.programs import DIES_WITH_DAEMON, Program, started
@@ -41,6 +42,8 @@ _FINAL_FAULTS = (Fault.MISSING, Fault.DENIED)
 _INHERITED = ("PATH", "HOME", "TMPDIR", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "SSL_CERT_FILE", "SSL_CERT_DIR")
 _LOCATION = re.compile(r"(local:)?/|(?!local:)[a-z0-9]+:")
 _LOOPBACK = re.compile(r"[:/@](localhost|127(\.[0-9]+){3}|\[::1\])[:/]")
+_KEY_USER = "pyswarm-workers"
+"""Marks the keys of derived passwords in `restic key list`."""
 _KEPT_ERRORS = 10_000
 _MOST_DELETIONS = 10_000
 """So many ids fit into a command line. The next backup deletes the other snapshots."""
@@ -95,6 +98,23 @@ class Repository:
         if not create or output.fault_of(probe.errors) is not Fault.MISSING:
             raise self._error("cannot open the backup repository", probe)
         await self._run("cannot create the backup repository", _Run(("init",)))
+
+    async def opens_without(self, faults: Collection[Fault]) -> bool:
+        """Like `open`, but return False if it fails for one of these causes."""
+        try:
+            await self.open()
+        except ResticError as error:
+            if error.fault not in faults:
+                raise
+            return False
+        return True
+
+    async def add_key(self, credentials: bytes) -> None:
+        """Let the password in `credentials` open the repository too."""
+        password = backup_credentials.parse(credentials)[backup_credentials.PASSWORD]
+        with file_in_memory("password", password.encode()) as path:
+            arguments = ("key", "add", f"--user={_KEY_USER}", f"--new-password-file={path}")
+            await self._run("cannot add a key to the backup repository", _Run(arguments))
 
     async def is_remote(self) -> bool:
         """Return whether the repository is on another machine."""
@@ -276,3 +296,8 @@ async def _read_errors(restic: Program, run: _Run) -> None:
         run.errors.append(data.decode(errors="replace").strip())
         if run.arguments == _PROBE and output.fault_of([run.errors[-1]]) in _FINAL_FAULTS:
             restic.signal(signal.SIGKILL)
+
+
+async def stored_snapshots(repository: Repository) -> list[BackupSnapshot]:
+    """Return all snapshots, oldest first; none if the repository does not exist. Raises VolumeError."""
+    return await repository.snapshots() if await repository.opens_without([Fault.MISSING]) else []

@@ -1,10 +1,9 @@
 """Lets restic log in to an SFTP server with the SSH key in the target's secret."""
 
-import os
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 
-from core.memory_files import create_memory_file
+from core.memory_files import file_in_memory
 from core.settings.backup_credentials import SSH_KEY, SSH_KNOWN_HOSTS, is_sftp, ssh_files
 
 _OPTIONS = {SSH_KEY: "IdentityFile", SSH_KNOWN_HOSTS: "UserKnownHostsFile"}
@@ -20,7 +19,7 @@ def ssh_flags(url: str, credentials: Mapping[str, str]) -> Iterator[tuple[str, .
     with ExitStack() as stack:
         command = ["ssh", "-oBatchMode=yes"]
         for name, content in files.items():
-            path = stack.enter_context(_file_in_memory(content))
+            path = stack.enter_context(file_in_memory("ssh", content))
             command.append(f"-o{_OPTIONS[name]}={path}")
         command += ["-s", "--", _destination(url), "sftp"]
         yield (f"--option=sftp.command={' '.join(command)}",)
@@ -31,12 +30,3 @@ def _destination(url: str) -> str:
     if url.startswith("sftp://"):
         return "ssh://" + url.split("/")[2]
     return url.split(":")[1]
-
-
-@contextmanager
-def _file_in_memory(content: bytes) -> Iterator[str]:
-    """Yield the path of a private file that reaches no disk. ssh closes the descriptors that it inherits."""
-    with os.fdopen(create_memory_file("ssh"), "wb", buffering=0) as file:
-        os.fchmod(file.fileno(), 0o600)
-        file.write(content)
-        yield f"/proc/{os.getpid()}/fd/{file.fileno()}"

@@ -3,9 +3,11 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
+from core.errors import InvalidArgument, NotFound
 from core.model import (
     BackupTarget,
     Node,
+    Role,
     Volume,
     VolumeHome,
     VolumeImage,
@@ -15,6 +17,7 @@ from core.model import (
     VolumeTransfer,
 )
 from core.model.volumes import INCOMING, LATEST, STANDBY
+from core.settings import backup_credentials
 from core.settings.labels import TEAM
 from core.settings.volumes import BACKUP_BEFORE, own_labels, settings_of
 from manager.rules.bindings import tasks_using, users_of
@@ -31,12 +34,34 @@ _Job = tuple[str, VolumeJob]
 
 
 def orders_for(view: View, node_id: str) -> VolumeOrders:
-    volumes = volumes_of_node(view, node_id)
+    volumes, node = volumes_of_node(view, node_id), view.node(node_id)
+    jobs = [job for volume in volumes for place, job in _jobs(view, volume) if place == node_id]
+    is_manager = node is not None and node.role is Role.MANAGER
     return VolumeOrders(
         homes=tuple(home for volume in volumes if (home := _home(volume, node_id)) is not None),
-        jobs=tuple(job for volume in volumes for place, job in _jobs(view, volume) if place == node_id),
+        jobs=tuple(jobs if is_manager else map(for_worker, jobs)),
         paths=orders_of(view, node_id),
     )
+
+
+def for_worker(job: VolumeJob) -> VolumeJob:
+    """Return the job without the target's password, which also opens other volumes' backups and the cluster's."""
+    if not job.credentials:
+        return job
+    try:
+        credentials = backup_credentials.for_repository(job.credentials, job.of_volume or job.name)
+    except InvalidArgument:  # the job then fails for its lack of a password
+        credentials = b""
+    return replace(job, credentials=credentials, has_derived_password=True)
+
+
+def job_on_repository(view: View, node_id: str, wanted_id: str) -> VolumeJob:
+    """Return a job of the node as a manager would get it, with the target's password. Raises NotFound."""
+    for volume in volumes_of_node(view, node_id):
+        for place, job in _jobs(view, volume):
+            if (place, job.id) == (node_id, wanted_id) and job.credentials:
+                return job
+    raise NotFound("the job has ended, or belongs to another node")
 
 
 def volumes_of_node(view: View, node_id: str) -> list[Volume]:

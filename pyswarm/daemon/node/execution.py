@@ -5,6 +5,7 @@ from pathlib import Path
 
 from identity.credentials import Credentials
 from pyswarm.daemon.config import BUILD_PIECES, BUILD_TIMES, DaemonConfig
+from pyswarm.daemon.node.repository_keys import ManagerCalls
 from pyswarm.daemon.node.state import StateDir
 from pyswarm.daemon.node.volumes import VolumeServices
 from worker.agent import Agent
@@ -70,6 +71,7 @@ class Execution:
             state,
             port,
             self.images,
+            ManagerCalls(credentials, lambda: agent().managers),
             lambda task_id: agent().find_task(task_id),
             lambda: agent().has_assignments(),
         )

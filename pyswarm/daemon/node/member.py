@@ -36,6 +36,7 @@ from pyswarm.daemon.node.locking import Locker
 from pyswarm.daemon.node.machine import this_machine
 from pyswarm.daemon.node.renewal import Renewer, Wanted, ask_managers
 from pyswarm.daemon.node.repairs import HostRepairs
+from pyswarm.daemon.node.repository_keys import ManagerRestic
 from pyswarm.daemon.node.role import ManagerRole
 from pyswarm.daemon.node.state import Membership, StateDir
 from pyswarm.daemon.node_api import ManagerPeer
@@ -419,6 +420,7 @@ class Member:
             self._clock,
             bootstrap=bootstrap,
             downloader=self.images.downloads,
+            restic=ManagerRestic(self._state.restic_cache),
             leader_work=self._leader_work,
         )
 

@@ -8,8 +8,7 @@ from core.settings.volumes import check_name
 from manager.state.store import View, lookup
 from manager.storage.volumes.runs import why_no_target
 from worker.volumes.interfaces import VolumeError
-from worker.volumes.restic import Repository, ResticError
-from worker.volumes.restic_output import Fault
+from worker.volumes.restic import Repository, stored_snapshots
 
 
 async def read_snapshots(view: View, target_ref: str, name: str, cache: Path) -> list[BackupSnapshot]:
@@ -20,10 +19,6 @@ async def read_snapshots(view: View, target_ref: str, name: str, cache: Path) ->
     if secret is None:
         raise FailedPrecondition(why_no_target(view, target.spec.name))
     try:
-        repository = Repository(target.repository(name), secret.spec.data, cache)
-        await repository.open()
-        return await repository.snapshots()
+        return await stored_snapshots(Repository(target.repository(name), secret.spec.data, cache))
     except VolumeError as error:
-        if isinstance(error, ResticError) and error.fault is Fault.MISSING:
-            return []
         raise FailedPrecondition(f"this manager cannot read the backups on {target.spec.name}: {error}") from None

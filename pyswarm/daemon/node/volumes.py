@@ -16,7 +16,7 @@ from worker.images import Puller
 from worker.paths import MountGuard, PathGuard, PathWatch
 from worker.volumes.backups import Backups
 from worker.volumes.claim_guard import ClaimGuard
-from worker.volumes.interfaces import RunJob
+from worker.volumes.interfaces import Managers, RunJob
 from worker.volumes.mirror import Mirrors
 from worker.volumes.mount_points import MountPoints
 from worker.volumes.reconciler import Send, VolumeReconciler
@@ -35,6 +35,7 @@ class VolumeServices:
         state: StateDir,
         port: BulkPort,
         puller: Puller,
+        managers: Managers,
         find_task: Callable[[str], Task | None],
         has_assignments: Callable[[], bool],
     ) -> None:
@@ -42,7 +43,7 @@ class VolumeServices:
         self.storage = LocalStorage(backend.volumes, clock, backend.images, puller)
         self._pauses = backend.pauses
         mirrors = Mirrors(self.storage, self._pauses)
-        backups = Backups(self.storage, self._pauses, mirrors, state.restic_cache)
+        backups = Backups(self.storage, self._pauses, mirrors, managers, state.restic_cache)
         transfers = Transfers(self.storage, port, mirrors.paused)
         jobs: dict[VolumeJobKind, RunJob] = {
             **transfers.jobs,

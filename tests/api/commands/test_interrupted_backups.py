@@ -15,6 +15,7 @@ from core.model import VolumeJob, VolumeJobKind, VolumeJobStatus
 from manager.storage.volumes.orders import orders_for
 from tests.support.commands.docker_cli import Result
 from tests.support.commands.pyswarm_cli import PyswarmCli
+from tests.support.fakes.repository_calls import DirectManagerCalls
 from tests.support.memory.volume_agents import VolumeAgents, run_database
 from tests.support.memory.volume_cluster import mount
 from tests.support.servers.repositories import CREDENTIALS, new_repository
@@ -46,7 +47,8 @@ class Home:
         self.folder = folder
         self._storage = AsyncMock()
         self._storage.complete_folder.return_value = None
-        self._backups = Backups(self._storage, None, self, folder / "cache")
+        managers = DirectManagerCalls(agents.cluster.store, agents["w1"].id, folder / "cache")
+        self._backups = Backups(self._storage, None, self, managers, folder / "cache")
 
     @asynccontextmanager
     async def paused(self, members):

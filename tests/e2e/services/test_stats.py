@@ -5,6 +5,7 @@ import subprocess
 from collections.abc import Iterator
 from functools import partial
 from http import HTTPStatus
+from pathlib import Path
 from typing import Any
 from urllib.error import HTTPError, URLError
 from urllib.parse import urlencode
@@ -97,10 +98,10 @@ def ask(api: str, path: str, **query: str) -> Any:
         return {}
 
 
-def add_volume_with_copies(cluster: Cluster) -> None:
+def add_volume_with_copies(cluster: Cluster, target: Path) -> None:
     """Run a service whose volume has a backup and a standby copy."""
     cluster.pyswarm("m1", "secret", "create", "keys", "-", input=b"RESTIC_PASSWORD=x\n")
-    cluster.pyswarm("m1", "volume", "target", "create", "nas", "/var/lib/pyswarm-backups", "--secret", "keys")
+    cluster.pyswarm("m1", "volume", "target", "create", "nas", str(target), "--secret", "keys")
     mount = "source=data,target=/data,volume-label=pyswarm.volume.backup=nas,volume-label=pyswarm.volume.standby=1h"
     cluster.pyswarm("m1", "service", "create", "-d", "--mount", mount, *HOST_NETWORK, "busybox", "sleep", "10000")
 
@@ -108,12 +109,12 @@ def add_volume_with_copies(cluster: Cluster) -> None:
 @pytest.mark.nightly
 @spoils_fixtures
 def test_prometheus_answers_all_queries_of_dashboards_and_loads_the_alert_rules(
-    cluster: Cluster, prometheus: str
+    cluster: Cluster, prometheus: str, tmp_path: Path
 ) -> None:
     create = partial(cluster.pyswarm, "m1", "service", "create", "-d", *HOST_NETWORK)
     create("--autoscale", "1-2", "--autoscale-cpu", "0.5", "busybox", "sleep", "10000")
     create("--cron", "*/10 * * * * *", "busybox", "true")
-    add_volume_with_copies(cluster)
+    add_volume_with_copies(cluster, tmp_path / "backups")
     cluster.host("m1").run("pyswarm", "image", "push", "busybox")
     cluster.pyswarm("m1", "service", "create", "-d", "--route", "a.test:80", "busybox", "sh", "-c", SERVE)
 

@@ -30,7 +30,7 @@ class BackupNode:
         self.backend = docker_backend(engine.url, pause_records=folder / "paused")
         self.pausing = self.backend.pauses
         self.mirrors = Mirrors(node.storage, self.pausing)
-        self.backups = Backups(node.storage, self.pausing, self.mirrors, folder / "cache")
+        self.backups = Backups(node.storage, self.pausing, self.mirrors, None, folder / "cache")
         self.reports: list[VolumeJobStatus] = []
         self.job = VolumeJob(
             volume_id=self.order.volume_id,

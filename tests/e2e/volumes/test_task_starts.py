@@ -98,7 +98,7 @@ def test_move_takes_the_task_and_its_last_write_to_the_other_node(hosts):
     assert copy["Hostname"] == source.name
 
 
-def test_backup_counts_only_in_a_folder_that_the_other_node_reads(hosts, tmp_path):
+def test_worker_backs_up_only_to_a_folder_that_the_manager_sees(hosts, tmp_path):
     hosts.pyswarm("m1", "secret", "create", "keys", "-", input=CREDENTIALS)
     deploy(hosts, "orders", "--constraint", "node.role==worker")
     wait_for_log(hosts, "orders", "start")
@@ -108,14 +108,9 @@ def test_backup_counts_only_in_a_folder_that_the_other_node_reads(hosts, tmp_pat
         hosts.pyswarm("m1", "volume", "update", "orders", "--backup", f"{target} cron=0 0 1 1 *")
         return hosts.pyswarm("m1", "volume", "backup", "orders", check=target != "local")
 
-    assert "does not count as a backup" in back_up("local", f"{OWN_FOLDER}/backups")
-    explained = " ".join(hosts.pyswarm("m1", "service", "explain", "orders", check=False).split())
-    assert f"lies in {OWN_FOLDER}/backups/orders on w1, and no other node has read it (m1: " in explained
-    failure = hosts.pyswarm("m1", "volume", "restore", "orders", "--as", "trial", "--to", "m1", check=False)
-    assert f"The backup lies in {OWN_FOLDER}/backups/orders on w1" in failure
-    wait_for("the trial is gone", lambda: "trial" not in hosts.pyswarm("m1", "volume", "ls", "-q").split())
+    assert "this node and the managers see different repositories" in back_up("local", f"{OWN_FOLDER}/backups")
 
-    new_repository(tmp_path / "orders")
+    new_repository(tmp_path / "orders", for_workers=False)
     assert "orders is backed up. " in back_up("shared", tmp_path)
     assert inspect(hosts, "orders")["Backup"]["Check"]["Reader"] == "m1"
     assert inspect(hosts, "orders")["Problems"] == []

@@ -28,7 +28,7 @@ class _ReadyNetworks(NoNetworks):
         )
 
 
-class _Context:
+class NodeContext:
     """The context of a call from the node `node_id`."""
 
     def __init__(self, node_id: str) -> None:
@@ -47,7 +47,7 @@ class DirectAttachments(NodeAttachments):
     def __init__(self, cluster: MemoryCluster, node_id: str, engine_url: str) -> None:
         engine = LocalEngine(engine_url)
         super().__init__(Issuer().credentials(new_id()), lambda: (), _ReadyNetworks(), engine, lambda: ["any"])
-        self._context = _Context(node_id)
+        self._context = NodeContext(node_id)
         self._servicer = AttachmentsServicer(cluster.store, cluster.replicator, _at_once)
 
     async def _ask(self, call: Callable[[Any], Awaitable[T]]) -> T:

@@ -55,4 +55,4 @@ def record_targets(targets: Path, scratch: Path) -> None:
 
 async def _back_up(job: VolumeJob, data: Path) -> None:
     source = _Folder(data)
-    await Backups(source, None, source, data.with_name("cache")).back_up(job, lambda _status: None)
+    await Backups(source, None, source, None, data.with_name("cache")).back_up(job, lambda _status: None)

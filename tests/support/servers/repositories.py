@@ -13,19 +13,26 @@ from pathlib import Path
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.poly1305 import Poly1305
 
+from core.settings.backup_credentials import for_repository, parse
+
 PASSWORD = "hunter2"
 CREDENTIALS = f"RESTIC_PASSWORD={PASSWORD}".encode()
 
 
-def new_repository(folder: Path) -> str:
-    """Create a repository as restic's design document describes it, and return its URL."""
+def new_repository(folder: Path, *, for_workers: bool = True) -> str:
+    """Create a repository as restic's design document describes it, and return its URL.
+
+    With `for_workers`, it has the key that a manager would add for a worker's job.
+    """
     for name in ("data", "index", "keys", "locks", "snapshots"):
         (folder / name).mkdir(parents=True)
     master, salt = os.urandom(64), os.urandom(64)
     fields = {"encrypt": _text(master[:32]), "mac": {"k": _text(master[32:48]), "r": _text(master[48:])}}
-    sealed = _sealed(hashlib.scrypt(PASSWORD.encode(), salt=salt, n=2, r=1, p=1), fields)
-    key = json.dumps({"kdf": "scrypt", "N": 2, "r": 1, "p": 1, "salt": _text(salt), "data": _text(sealed)}).encode()
-    (folder / "keys" / hashlib.sha256(key).hexdigest()).write_bytes(key)
+    derived = parse(for_repository(CREDENTIALS, folder.name))["RESTIC_PASSWORD"]
+    for password in (PASSWORD, derived) if for_workers else (PASSWORD,):
+        sealed = _sealed(hashlib.scrypt(password.encode(), salt=salt, n=2, r=1, p=1), fields)
+        key = json.dumps({"kdf": "scrypt", "N": 2, "r": 1, "p": 1, "salt": _text(salt), "data": _text(sealed)}).encode()
+        (folder / "keys" / hashlib.sha256(key).hexdigest()).write_bytes(key)
     config = {"version": 2, "id": os.urandom(32).hex(), "chunker_polynomial": "25b468838dcb75"}
     (folder / "config").write_bytes(_sealed(master, config))
     return str(folder)

@@ -6,6 +6,7 @@ import pytest
 
 from core.model import BackupSnapshot, NodeSpec, NodeVolumes, Placement, Role, Service, Volume, VolumeAction, VolumeJob
 from core.model import VolumeJobKind as Job
+from core.settings.backup_credentials import for_repository
 from core.settings.retention import Retention
 from manager.dispatcher.nodes import Machine, register
 from manager.server.recovery import recover, with_first_node
@@ -58,7 +59,8 @@ def test_volumes_wait_for_a_suitable_node_and_are_restored_there_together(cluste
     cluster.connect("second", "a")
     assert (cluster.node("second").spec.labels, cluster.store.cluster.former_nodes) == ({"disk": "ssd"}, ())
     jobs = {(node_id, job.repository, job.credentials, job.without_lock) for node_id, job in cluster.jobs(Job.RESTORE)}
-    assert jobs == {("second", f"/moved/{name}", b"RESTIC_PASSWORD=new", True) for name in ("data", "log")}
+    secrets = {name: for_repository(b"RESTIC_PASSWORD=new", name) for name in ("data", "log")}
+    assert jobs == {("second", f"/moved/{name}", secret, True) for name, secret in secrets.items()}
     cluster.respond(Job.RESTORE, "data")
     cluster.follow()
     assert cluster.running(cluster.db.id) == [], "even with `prefer`, no task starts without `log`"

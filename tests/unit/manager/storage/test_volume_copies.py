@@ -28,6 +28,7 @@ from core.model import (
     VolumeJobKind,
 )
 from core.model import VolumeJobKind as Job
+from core.settings.backup_credentials import for_repository
 from core.settings.labels import STACK
 from core.settings.volumes import BACKUP, BACKUP_BEFORE, MOVE_ON_DRAIN
 from manager.diagnosis.risks import risks_of
@@ -136,7 +137,7 @@ def test_SCH_03_REP_07_drain_moves_the_volume_and_retries_with_a_pause(cluster, 
 def test_backups_follow_their_schedule_and_failures_show(cluster):
     db = cluster.deploy(using(mount(backup="offsite every=1h")))
     ((_, job),) = cluster.jobs()
-    assert (job.repository, job.credentials) == ("/backups/data", b"RESTIC_PASSWORD=x")
+    assert (job.repository, job.credentials) == ("/backups/data", for_repository(b"RESTIC_PASSWORD=x", "data"))
     back_up(cluster)
     cluster.respond(Job.CHECK_BACKUP)
     cluster.wait(3599)

@@ -16,9 +16,13 @@ class FakeRepository:
     def __init__(self, url, credentials, cache):
         self._url = url
 
-    async def open(self):
+    async def open(self, create=False):
         if self._url not in SNAPSHOTS:
             raise VolumeError("access is denied")
+
+    async def opens_without(self, faults):
+        await self.open()
+        return True
 
     async def snapshots(self):
         return SNAPSHOTS[self._url]
@@ -34,5 +38,5 @@ async def test_partners_are_reported_and_an_unreadable_one_does_not_fail_the_res
     storage.work_folder.return_value = tmp_path
     job = VolumeJob(repository="/nas/data", snapshot="aaaa")
     reports = []
-    status = await backups.Backups(storage, None, None, tmp_path).restore(job, reports.append)
+    status = await backups.Backups(storage, None, None, None, tmp_path).restore(job, reports.append)
     assert status.partner_snapshots == reports[0].partner_snapshots == {"wal": "bbbb", "broken": ""}

@@ -175,6 +175,9 @@ class Backups:
 
     async def check(self, job: VolumeJob, report: Report) -> VolumeJobStatus:
         """Check that this node can read the newest backup, and find out whether it is on another machine."""
+        if job.snapshot:
+            await asyncio.to_thread(_check_file_of_snapshot, job)
+            return VolumeJobStatus()
         repository, _ = await self._find(job)
         return VolumeJobStatus(is_remote=await repository.is_remote())
 
@@ -324,6 +327,12 @@ class Backups:
 async def snapshots_beside(job: VolumeJob, name: str, cache: Path) -> list[BackupSnapshot]:
     """Return the snapshots of the named volume on the job's target. Raises VolumeError."""
     return await stored_snapshots(Repository(f"{_target_url(job)}/{name}", job.credentials, cache))
+
+
+def _check_file_of_snapshot(job: VolumeJob) -> None:
+    """Raise VolumeError unless the repository, which is a folder, has the job's snapshot. This needs no password."""
+    if not any(Path(job.repository, "snapshots").glob(f"{job.snapshot}*")):
+        raise VolumeError("this node does not see the snapshot: mount the target's folder on all nodes")
 
 
 def _target_url(job: VolumeJob) -> str:

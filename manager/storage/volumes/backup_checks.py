@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from core.clock import SECOND
 from core.ids import IdSource
-from core.model import BackupCheck, Node, NodeState, Role, Volume, VolumeJobKind
+from core.model import BackupCheck, BackupTarget, Node, NodeState, Role, Volume, VolumeJobKind
 from core.settings.volumes import RESTIC, settings_of
 from manager.rules.nodes import follows_orders, has_feature, hostname_of
 from manager.state.store import View
@@ -56,7 +56,13 @@ def _continued(view: View, volume: Volume, ids: IdSource, now: int) -> BackupChe
     if not status.error and (node.id != check.home_id or status.is_remote):
         return replace(check, run_id="", tried=(), finished_at=now, failures=0, error="", read_at=check.data_at)
     tried = (*check.tried, node.id)
-    if len(tried) < MOST_READERS and (reader := _next_reader(view, volume, tried)) is not None:
+    if check.home_id not in tried:
+        reader = _next_reader(view, volume, tried)
+    elif check.tried or not status.error:
+        reader = _next_witness(view, volume, tried)
+    else:
+        reader = None
+    if len(tried) < MOST_READERS and reader is not None:
         return replace(check, run_id=ids(), node_id=reader.id, tried=tried)
     error = status.error and f"{hostname_of(node)}: {status.error}"
     return replace(check, run_id="", tried=(), finished_at=now, failures=check.failures + 1, error=error)
@@ -65,12 +71,24 @@ def _continued(view: View, volume: Volume, ids: IdSource, now: int) -> BackupChe
 def _next_reader(view: View, volume: Volume, tried: tuple[str, ...]) -> Node | None:
     """Return a node other than the home, if possible one that has read the last backup.
 
-    The reader gets the target's secret. So it is a node on which a restore could run, or else a manager.
+    The reader gets the repository's password. So it is a node on which a restore could run, or else a manager.
     """
     others = [node for node in view.nodes() if node.id not in (volume.node_id, *tried) and _can_check(node)]
     others.sort(key=lambda node: (node.id != volume.backup_check.node_id, not _is_manager(node), hostname_of(node)))
     suitable = (node for node in others if not why_unsuitable(view, [volume], node, RESTIC))
     return next(suitable, None) or next(filter(_is_manager, others), None)
+
+
+def _next_witness(view: View, volume: Volume, tried: tuple[str, ...]) -> Node | None:
+    """Return a node that looks for the snapshot's file in a folder, after only the home was allowed to read it.
+
+    This needs no password, so the node may be one that the service's constraints exclude.
+    """
+    target = view.named(BackupTarget, volume.backup.place)
+    if target is None or not target.spec.url.startswith("/"):
+        return None
+    others = (node for node in view.nodes() if node.id not in tried and follows_orders(node))
+    return min(others, key=hostname_of, default=None)
 
 
 def _is_manager(node: Node) -> bool:

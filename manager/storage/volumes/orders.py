@@ -97,10 +97,8 @@ def _home(volume: Volume, node_id: str) -> VolumeHome | None:
 def _jobs(view: View, volume: Volume) -> Iterator[_Job]:
     for removal in volume.removals:
         yield removal.node_id, replace(_job(view, removal.id, volume, VolumeJobKind.REMOVE), copy_id=removal.copy_id)
-    if (check := volume.backup_check).run_id:
-        job = _job(view, check.run_id, volume, VolumeJobKind.CHECK_BACKUP)
-        job = replace(job, data_at=check.data_at, tag=_own_tag(volume))
-        yield check.node_id, _with_repository(view, job, volume.backup.place, volume.spec.name)
+    if volume.backup_check.run_id:
+        yield volume.backup_check.node_id, _check_job(view, volume)
     transfer = volume.transfer
     if transfer is not None and transfer.is_active:
         if transfer.is_move:
@@ -112,6 +110,16 @@ def _jobs(view: View, volume: Volume) -> Iterator[_Job]:
         yield from _copy_jobs(view, volume, volume.standby.run_id, volume.standby.place, VolumeJobKind.SEND_STANDBY)
     if volume.backup.run_id and not volume.backup.waits_for:
         yield volume.node_id, _backup_job(view, volume)
+
+
+def _check_job(view: View, volume: Volume) -> VolumeJob:
+    check = volume.backup_check
+    job = _job(view, check.run_id, volume, VolumeJobKind.CHECK_BACKUP)
+    job = replace(job, data_at=check.data_at, tag=_own_tag(volume))
+    job = _with_repository(view, job, volume.backup.place, volume.spec.name)
+    if check.home_id in check.tried and volume.snapshots:  # the node may not read the backup
+        return replace(job, labels={}, credentials=b"", snapshot=volume.newest_snapshot.id)
+    return job
 
 
 def _backup_job(view: View, volume: Volume) -> VolumeJob:

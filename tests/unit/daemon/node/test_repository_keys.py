@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from core.model import BackupTarget, BackupTargetSpec, Role, Secret, SecretSpec, VolumeAction
+from core.model import BackupTarget, BackupTargetSpec, Role, Secret, SecretSpec, VolumeAction, VolumeJob
 from core.model import VolumeJobKind as Job
 from core.settings.backup_credentials import PASSWORD, for_repository, parse
 from tests.support.fakes.repository_calls import DirectManagerCalls
@@ -107,3 +107,15 @@ async def test_only_a_restore_learns_the_snapshots_of_a_possible_partner(cluster
     ((_, job),) = cluster.jobs(Job.RESTORE)
     assert [item.at for item in await calls.snapshots_of_partner(job, "removed")] == [1000]
     assert await calls.snapshots_of_partner(job, "other") == []
+
+
+@with_restic
+async def test_node_finds_a_snapshot_in_a_folder_without_a_password(tmp_path):
+    repository = Repository(new_repository(tmp_path / "nas"), CREDENTIALS, tmp_path / "cache")
+    (tmp_path / "data").mkdir()
+    job = VolumeJob(repository=str(tmp_path / "nas"), snapshot=await repository.back_up(tmp_path / "data", "t", 1, 0))
+    backups = Backups(None, None, None, None, tmp_path / "cache")
+    await backups.check(job, lambda _: None)
+    for other in (replace(job, repository=str(tmp_path / "own")), replace(job, snapshot="00000000")):
+        with pytest.raises(VolumeError, match="does not see the snapshot"):
+            await backups.check(other, lambda _: None)

@@ -143,3 +143,24 @@ def test_worker_that_cannot_run_the_service_does_not_get_the_secret(cluster):
     assert readers(cluster) == ["c"]
     cluster.respond(Job.CHECK_BACKUP, **MISSING)
     assert (readers(cluster), state(cluster)) == ([], BackupState.UNREADABLE)
+
+
+@pytest.mark.parametrize("is_shared", [True, False])
+def test_backup_on_the_only_manager_counts_if_a_worker_without_the_secret_sees_its_file(cluster, is_shared):
+    constrain(cluster, "node.id==a")
+    cluster.change_node("a", role=Role.MANAGER)
+    back_up(cluster)
+    assert readers(cluster) == ["a"]
+    cluster.respond(Job.CHECK_BACKUP)
+    ((node_id, job),) = cluster.jobs(Job.CHECK_BACKUP)
+    assert (node_id, job.credentials, job.snapshot) == ("b", b"", "aaaa")
+    cluster.respond(Job.CHECK_BACKUP, **MISSING)
+    cluster.respond(Job.CHECK_BACKUP, **({} if is_shared else MISSING))
+    assert (readers(cluster), state(cluster)) == ([], BackupState.READABLE if is_shared else BackupState.UNREADABLE)
+
+
+def test_backup_that_its_home_cannot_read_does_not_count_by_its_file(cluster):
+    constrain(cluster, "node.id==a")
+    back_up(cluster)
+    cluster.respond(Job.CHECK_BACKUP, is_done=True, error="the password does not fit")
+    assert (readers(cluster), state(cluster)) == ([], BackupState.UNREADABLE)

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Collection
+from pathlib import PurePosixPath
 from typing import NamedTuple
 
 
@@ -83,9 +84,19 @@ CACHE_NAMES = frozenset({".cache", ".vite", "__pycache__"})
 """Folders that programs create beside their code, and can create again."""
 SNAPSHOT_FILES = ("dump.rdb", "temp-*.rdb")
 """What Redis and its forks write by default, also as a mere cache: a snapshot of their memory, up to an hour old."""
+_USUAL_DATA_FOLDERS = re.compile(r".*data[^/]*|/var/lib/.+|/bitnami.*|/prometheus")
 
 
-def is_data_directory(path: str) -> bool:
+def is_scratch_folder(path: str) -> bool:
+    folder = PurePosixPath(path)
+    return folder.name in CACHE_NAMES or any(map(folder.is_relative_to, SCRATCH_FOLDERS))
+
+
+def is_data_directory(path: str, image: str = "") -> bool:
+    """Return whether a database has its files at the path. A path like /data counts only with the image of a store."""
+    known = software_of(image)
+    if known is not None and known in STORES and not known.folders and _USUAL_DATA_FOLDERS.fullmatch(path):
+        return True
     return any(re.fullmatch(software.folders, path) for software in STORES if software.folders)
 
 

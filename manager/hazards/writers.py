@@ -5,16 +5,17 @@ from typing import NamedTuple
 
 from core.docker.images import is_cluster_image
 from core.errors import FailedPrecondition
+from core.known_software import is_scratch_folder
 from core.model import Service, ServiceMode, ServiceSpec, Volume
 from core.settings.hazards import SHARE_DATA, HazardCode
 from core.settings.labels import IMAGE
 from core.settings.service import settings_of as service_settings
-from core.settings.volumes import Sharing, settings_of
-from manager.hazards.databases import holds_database
+from core.settings.volumes import SHARING, Sharing, settings_of
 from manager.hazards.proposal import Hazard, Proposal, service_changes
 from manager.hazards.stacks import left_over
 from manager.rules.bindings import size_of, tasks_using, users_of
 from manager.rules.data import DataMount, data_mounts, written_data
+from manager.rules.databases import holds_database
 from manager.rules.mounts import mounted_by
 from manager.rules.tasks import is_live
 from manager.rules.waits import is_migration
@@ -50,12 +51,17 @@ def second_writers(view: View, proposal: Proposal) -> Iterator[Hazard]:
                 yield from _beside_former(proposal, writer, other)
             elif _is_same_program(writer.spec, other.spec):
                 twins.add(other.spec.name)
-        if len(twins) > 1 and not writer.mount.allows_writers:
+        if len(twins) > 1 and _needs_one_writer(writer.mount):
+            sharing = f". If several writers are safe, label it {SHARING}=all" if writer.mount.is_volume else ""
             yield Hazard(
                 HazardCode.SECOND_WRITER,
                 f"{', '.join(sorted(twins))} run the same image and command on {writer.mount}. Two copies of a "
-                "database damage its data: give each its own volume",
+                f"database damage its data: give each its own volume{sharing}",
             )
+
+
+def _needs_one_writer(mount: DataMount) -> bool:
+    return not (mount.allows_writers or is_scratch_folder(mount.target))
 
 
 def _beside_former(proposal: Proposal, writer: _Writer, former: _Writer) -> Iterator[Hazard]:
@@ -150,7 +156,7 @@ def more_replicas(view: View, proposal: Proposal) -> Iterator[Hazard]:
         if old is None or size_of(view, old) > 1:
             continue
         for mount in written_data(view, new):
-            if not (mount.is_per_slot or mount.allows_writers or mount in databases):
+            if _needs_one_writer(mount) and not (mount.is_per_slot or mount in databases):
                 yield _several_replicas(new, mount)
 
 
@@ -176,16 +182,14 @@ def _has_canary(service: Service) -> bool:
 def _several_replicas(service: Service, mount: DataMount, refusal: str = "") -> Hazard:
     message = (
         f"several replicas of {service.spec.name} may write to {mount} at the same time. Two copies of a "
-        "database damage its data: keep a database at one replica"
+        "database damage its data: keep a database at one replica, or put {{.Task.Slot}} into its volume's name"
     )
     return Hazard(HazardCode.SECOND_WRITER, message, refusal, service=service.spec.name)
 
 
 def _newly_shared_databases(view: View, old: Service | None, new: Service) -> list[DataMount]:
     shared = _shared_databases(view, new)
-    if old is None:
-        return [mount for mount in shared if mount.hosts]
-    if size_of(view, new) > size_of(view, old):
+    if old is None or size_of(view, new) > size_of(view, old):
         return shared
     known = {mount.name for mount in _shared_databases(view, old)}  # existing deployments must keep working
     return [mount for mount in shared if mount.name not in known]

@@ -10,6 +10,7 @@ from core.model import (
     LocalVolume,
     Node,
     NodeState,
+    PublishMode,
     Service,
     ServiceMode,
     Task,
@@ -19,7 +20,9 @@ from core.model import (
 )
 from core.settings import ready
 from core.settings.one_offs import ONE_OFF
+from core.settings.service import settings_of as service_settings
 from core.settings.volumes import MOVE_ON_DRAIN, Policy, Sharing, settings_of
+from manager.rules.databases import shares_database_volume
 from manager.rules.mounts import Mounted, has_named_volumes, mounted_by
 from manager.rules.nodes import is_lost, is_silent, must_leave
 from manager.rules.paths import is_only_place
@@ -87,20 +90,51 @@ def _binding(view: View, service: Service, slot: int, mounted: Mounted) -> Bindi
         return None
     labels = volume.labels if volume is not None else mounted.labels
     policy, shares = policy_of(view, labels), settings_of(labels).sharing is Sharing.ALL
-    # The release policy `safe` chooses start-first for readers, which must still find the data.
-    overlaps = shares or (mounted.is_read_only and ready.LABEL in service.spec.labels)
-    if policy is Policy.ANY or (policy is Policy.PREFER and has_order_start_first(view, service) and not overlaps):
+    if policy is Policy.ANY:
         return None
     is_alone = mounted.is_per_slot or _has_one_slot(view, service)
-    if not (is_alone or shares) and volume is not None and volume.service_name == service.spec.name:
+    is_on_each_node = not (is_alone or shares) and (
+        needs_several_nodes(view, service) or _is_split(view, mounted.name, volume)
+    )
+    if is_on_each_node and volume is not None and volume.service_name == service.spec.name:
         # The service was scaled up from one replica. As in Swarm, its other slots use the volumes of their nodes.
         if slot != _kept_slot(view, service, volume):
             return None
-        is_alone = True
-    is_owner = (is_alone or shares) and not mounted.is_read_only and ONE_OFF not in service.spec.labels
+        is_alone, is_on_each_node = True, False
+    # The release policy `safe` chooses start-first for readers, which must still find the data.
+    overlaps = shares or not is_alone or (mounted.is_read_only and ready.LABEL in service.spec.labels)
+    if policy is Policy.PREFER and has_order_start_first(view, service) and not overlaps:
+        return None
+    is_owner = not (is_on_each_node or mounted.is_read_only or ONE_OFF in service.spec.labels)
     if volume is None and not is_owner:
         return None
-    return Binding(mounted, volume, policy, is_owner, is_shared=shares or not is_owner)
+    return Binding(mounted, volume, policy, is_owner, is_shared=shares or not (is_owner and is_alone))
+
+
+def needs_several_nodes(view: View, service: Service) -> bool:
+    """Return whether the service's replicas cannot all run on one node, or would damage a database there."""
+    spec = _leader(view, service).spec
+    most_per_node = spec.task.placement.max_replicas if spec.task.placement else 0
+    if most_per_node == 1 or 0 < most_per_node < size_of(view, service) or service_settings(spec).quorum:
+        return True
+    ports = spec.endpoint.ports if spec.endpoint else ()
+    if any(port.publish_mode is PublishMode.HOST and port.published_port for port in ports):
+        return True
+    return any(shares_database_volume(member.spec.task.container) for member in _members(view, service))
+
+
+def _is_split(view: View, name: str, volume: Volume | None) -> bool:
+    """Return whether several nodes have their own data under the name, and no user has chosen one of them."""
+    if volume is not None:
+        return volume.left is not None and volume.left.is_other_copy
+    if len(present(view, name)) < 2:
+        return False
+    has_reader = False
+    for task, mounted in tasks_using(view, name):
+        if task.node_id and not mounted.is_read_only:
+            return True
+        has_reader |= bool(task.node_id)
+    return not has_reader  # readers that start before the first writer create empty volumes
 
 
 def has_order_start_first(view: View, service: Service) -> bool:

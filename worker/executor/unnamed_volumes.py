@@ -14,11 +14,11 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 
 from core.clock import SECOND
 from core.files import replace_private_file
-from core.known_software import SCRATCH_FOLDERS, SNAPSHOT_FILES, is_data_directory, is_store
+from core.known_software import SNAPSHOT_FILES, is_data_directory, is_scratch_folder, is_store
 from core.logs import logger
 from core.model import Mount, MountType, Task, TaskState, UnnamedVolume
 from core.settings.service import settings_of
@@ -146,7 +146,7 @@ class UnnamedVolumes:
         if task.id in self._tasks and not is_known and container is not None:
             self._found[task.id] = await self._containers.unnamed_folders(container)
         folders = self._found[task.id].by_target if task.id in self._found else {}
-        return {target: folder for target, folder in folders.items() if not _is_scratch(target)}
+        return {target: folder for target, folder in folders.items() if not is_scratch_folder(target)}
 
     async def _with_data(
         self, task: Task, container: Container | None, target: str, folder: Path
@@ -266,10 +266,6 @@ def _name_of(volume: UnnamedVolume) -> str:
 
 def _is_same_slot(task: Task, other: Task) -> bool:
     return (task.service_id, task.slot) == (other.service_id, other.slot)
-
-
-def _is_scratch(target: str) -> bool:
-    return any(PurePosixPath(target).is_relative_to(folder) for folder in SCRATCH_FOLDERS)
 
 
 @contextmanager

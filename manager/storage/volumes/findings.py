@@ -3,10 +3,10 @@
 from collections.abc import Iterator, Sequence
 
 from core.model import Service, ServiceMode, Task, TaskState, Volume
-from core.settings.volumes import PLACEMENT, SHARING, Policy
+from core.settings.volumes import PLACEMENT, Policy
 from core.words import shortened
 from manager.finding import Code, Finding, Severity, Subject, SubjectKind
-from manager.rules.bindings import users_of
+from manager.rules.bindings import needs_several_nodes, users_of
 from manager.rules.data import abandoned_volumes, data_mounts, unbound_data
 from manager.state.store import View
 from manager.storage.volumes import problems
@@ -41,8 +41,8 @@ def of_tasks(view: View, service: Service, live: Sequence[Task], now: int, shown
 
 
 def splits(view: View, service: Service, live: Sequence[Task]) -> Iterator[Finding]:
-    """Yield a finding for each volume that replicas write on several nodes, each with its own data."""
-    if service.spec.mode is not ServiceMode.REPLICATED:
+    """Yield a finding for each volume that replicas write on several nodes, each with its own data, as after Swarm."""
+    if service.spec.mode is not ServiceMode.REPLICATED or needs_several_nodes(view, service):
         return
     for mount in unbound_data(view, service):
         if not (mount.is_volume and mount.writes) or mount.is_per_slot:
@@ -51,8 +51,8 @@ def splits(view: View, service: Service, live: Sequence[Task]) -> Iterator[Findi
         if len(node_ids) > 1:
             message = f"{mount} is split: the replicas run on {len(node_ids)} nodes, and each node has its own data"
             remedy = (
-                f"copy the files to one node, and give the volume the label {SHARING}=all (never for a database); "
-                f"if it is a cache, give it {PLACEMENT}={Policy.ANY}"
+                f"copy the files to one node, and run `pyswarm volume adopt {mount.name} --node NODE`; "
+                f"if it is a cache, give it the label {PLACEMENT}={Policy.ANY}"
             )
             yield Finding(Code.VOLUME, Severity.WARNING, message, remedy)
 

@@ -23,7 +23,7 @@ from manager.rules.nodes import follows_orders, hostname_of, is_usable
 from manager.rules.tasks import in_order, is_live, was_rejected_by_manager
 from manager.state.store import View
 
-_OTHER_COPY = "has another volume of this name"
+OTHER_COPY = "has another volume of this name"
 
 
 class Found(NamedTuple):
@@ -97,9 +97,7 @@ def adopted(view: View, volume_id: str, service: Service, slot: int, name: str, 
         has_data=True,
         service_name=service.spec.name,
         slot=slot,
-        left=DataLeft(other.id, hostname_of(other), now, _OTHER_COPY, is_other_copy=True)
-        if other is not None
-        else None,
+        left=DataLeft(other.id, hostname_of(other), now, OTHER_COPY, is_other_copy=True) if other is not None else None,
     )
 
 

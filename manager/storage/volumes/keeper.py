@@ -169,7 +169,7 @@ class VolumeKeeper:
                 continue
             if volume.node_id == task.node_id:
                 claims.append(claim_on(volume, binding))
-            elif binding.policy.waits and (binding.mounted.is_read_only or not homes.may_have_written(task)):
+            elif binding.policy.waits and _follows_home(volume, binding, task):
                 self._replace(tx, task, StopReason.VOLUME_CHANGED, now)
                 return
         if tuple(claims) != task.volumes:
@@ -270,6 +270,12 @@ def _note_data(tx: Transaction, task: Task, claim: VolumeClaim) -> None:
         tx.update(replace(volume, has_data=True))
 
 
+def _follows_home(volume: Volume, binding: Binding, task: Task) -> bool:
+    """Return whether a task on another node has written nothing there, or a user has just chosen other data."""
+    is_chosen = volume.generation > 1 and volume.has_data and not volume.is_installed and volume.left is None
+    return binding.mounted.is_read_only or not homes.may_have_written(task) or (binding.is_owner and is_chosen)
+
+
 def _with_task(tx: Transaction, volume: Volume, binding: Binding, task: Task, now: int) -> Volume:
     """Store and return the volume with the task as its owner, if the task is one.
 
@@ -281,7 +287,7 @@ def _with_task(tx: Transaction, volume: Volume, binding: Binding, task: Task, no
     if volume.node_id != task.node_id:
         is_only_user = [service.id for service in users_of(tx, volume.spec.name)] == [task.service_id]
         is_free = not transfers.is_busy(volume) and not any(map(is_live, claimants(tx, volume)))
-        if not (is_only_user and is_free and homes.may_have_written(task)):
+        if not (is_only_user and is_free) or _follows_home(volume, binding, task):
             return volume
         left = homes.left_behind(volume, "was not used while the volume was not bound", now)
         changed = homes.with_other_data(volume, tx.node(task.node_id), now, has_data=True)

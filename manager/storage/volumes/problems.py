@@ -33,6 +33,7 @@ from manager.rules.bindings import (
     has_order_start_first,
     has_slot_volumes,
     leaves_with_drain,
+    needs_several_nodes,
     policy_of,
     present,
     size_of,
@@ -234,12 +235,17 @@ def _of_task(view: View, task: Task, now: int) -> Iterator[Problem]:
                 yield Problem(advice.on_obstacle(view, volume, obstacle), label)
             elif node is not None and _must_set_aside(node, volume):
                 yield from (Problem(text, label) for text in transfers.other_users(view, volume, node))
-        elif node is not None and is_assigned and node.id != volume.node_id and volume.has_data:
+        elif node is not None and is_assigned and _runs_away(view, service, volume, node):
             yield Problem(
                 f"{label} runs away from its data: it uses a separate volume {mounted.name} on "
                 f"{hostname_of(node)}, and the data is on {volume.hostname}"
             )
         yield from (Problem(text, volume=volume) for text in _of_data(view, volume, now))
+
+
+def _runs_away(view: View, service: Service, volume: Volume, node: Node) -> bool:
+    has_own_volume = size_of(view, service) > 1 and needs_several_nodes(view, service)
+    return volume.has_data and node.id != volume.node_id and not has_own_volume
 
 
 def _must_set_aside(home: Node, volume: Volume) -> bool:
@@ -421,13 +427,7 @@ def _why_unbound(view: View, service: Service, mounted: Mounted) -> Iterator[str
     is_plain = mounted.options == "" and not any(local.options for _, local in present(view, name))
     if not is_plain:
         return
-    if size_of(view, service) > 1 and not mounted.is_per_slot:
-        yield (
-            f"volume {name} has separate data on each node, because the service has several replicas. For one volume "
-            f"per replica, add {{{{.Task.Slot}}}} to its name; for one volume on one node, give it the label "
-            f"{SHARING}=all (never for a database)"
-        )
-    elif has_order_start_first(view, service):
+    if has_order_start_first(view, service) and (mounted.is_per_slot or size_of(view, service) <= 1):
         yield (
             f"volume {name} does not stay with its task, because the service starts new tasks first and the placement "
             "is prefer. Set the placement pin, or use the update order stop-first"

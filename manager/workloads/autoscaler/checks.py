@@ -82,12 +82,13 @@ def _obstacle_to_targets(spec: ServiceSpec, settings: Autoscale) -> str:
 
 
 def _bound_volume(view: View, spec: ServiceSpec, settings: Autoscale, stored: Service | None) -> str:
-    """Check the service at its minimum, because a volume that all tasks mount is bound while there is one replica."""
+    """Check the service at its minimum, where a volume may have one writer only."""
     service = replace(stored or Service(), spec=replace(spec, replicas=settings.minimum))
     if not can_bind(service):
         return ""
     bindings = (binding for slot in {1, *own_slots(view, service)} for binding in bindings_of(view, service, slot))
-    if name := min((binding.mounted.name for binding in bindings if binding.is_owner), default=""):
+    tied = (binding.mounted for binding in bindings if binding.is_owner)
+    if name := min((mounted.name for mounted in tied if mounted.is_per_slot or settings.minimum <= 1), default=""):
         return (
             f"its volume {name} is tied to a node: mount it read-only, or give it the label {PLACEMENT}={Policy.ANY} "
             "if its data may be lost"

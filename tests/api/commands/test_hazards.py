@@ -119,9 +119,10 @@ async def test_second_replica_of_a_database_needs_share_data(pyswarm, stack, age
 
 @pytest.mark.parametrize("line", ["service rollback -d shop_db", "stack rollback -d shop"])
 async def test_rollback_to_two_replicas_of_a_database_only_warns(pyswarm, stack, agents, line):
-    for text in (TWO_DATABASES, DATABASE):
-        await stack("deploy", text)
-        await agents.follow_orders()
+    await pyswarm("stack", "deploy", "-d", "--share-data", "--resolve-image=never", "-c-", "shop", stdin=TWO_DATABASES)
+    await agents.follow_orders()
+    await stack("deploy", DATABASE)
+    await agents.follow_orders()
     assert "WARNING: several replicas of shop_db" in (await pyswarm(*line.split())).stderr
 
 
@@ -313,24 +314,33 @@ async def test_docker_s_clients_get_the_warning_in_the_response(session, shop):
     assert "gets volume shop_data at /new instead of /data" in warning
 
 
-async def test_rebalance_keeps_replicas_with_their_uploads_and_explain_reports_a_split(pyswarm, stack, agents, cluster):
+async def test_rebalance_keeps_replicas_with_their_uploads_unless_it_is_a_cache(pyswarm, stack, agents, cluster):
     def nodes_in_use():
         return len({task.node_id for task in cluster.tasks.values() if is_live(task)})
 
     two = SHOP.replace("replicas: 1", "replicas: 2")
     await stack("deploy", two)
-    await agents.report("w1", volumes=(LocalVolume("shop_data"),))
+    await agents.follow_orders()
     await agents.add("w2")
-    kept = await pyswarm("service", "rebalance", "--all")
-    assert "shop_db stays where it is: on another node, volume shop_data would lack its data" in kept.stderr
+    await pyswarm("service", "rebalance", "--all")
     assert nodes_in_use() == 1
 
     await stack("deploy", two.replace("data: {}", "data: {labels: {pyswarm.volume.placement: any}}"))
     assert (await pyswarm("service", "rebalance", "--all")).stderr == ""
     assert nodes_in_use() == 2
-    assert "is split" not in (await pyswarm.run("explain")).stdout
+
+
+async def test_explain_reports_a_volume_that_was_on_several_nodes_before(pyswarm, stack, agents):
+    await agents.add("w2")
+    for node in ("w1", "w2"):
+        await agents.report(node, volumes=(LocalVolume("shop_data"),))
+    two = SHOP.replace("replicas: 1", "replicas: 2")
     await stack("deploy", two)
     assert "volume shop_data is split" in (await pyswarm.run("explain")).stdout
+    kept = await pyswarm("service", "rebalance", "--all")
+    assert "shop_db stays where it is: on another node, volume shop_data would lack its data" in kept.stderr
+    await stack("deploy", two.replace("data: {}", "data: {labels: {pyswarm.volume.placement: any}}"))
+    assert "is split" not in (await pyswarm.run("explain")).stdout
 
 
 def git(folder, *arguments):
@@ -423,9 +433,9 @@ async def test_ci_job_must_choose_where_its_written_folder_is(pyswarm, agents, c
     assert f"WARNING: shop_db mounts {tmp_path}/data from the checkout" in again.stderr
 
 
-async def test_advice_to_share_a_volume_excludes_databases(pyswarm, shop):
-    scaled = await pyswarm("service", "scale", "-d", "shop_db=2")
-    assert "sharing=all (never for a database)" in scaled.stderr
+async def test_second_replica_of_an_unknown_program_gets_one_warning(pyswarm, shop):
+    (warning,) = (await pyswarm("service", "scale", "-d", "shop_db=2")).stderr.splitlines()
+    assert "keep a database at one replica" in warning
 
 
 async def test_deployment_that_allows_several_writers_announces_no_outage(stack, agents):

@@ -257,9 +257,9 @@ async def test_plans_and_warnings_name_the_volumes(api: Api):
     assert plan == {"Plan": ["volume data is on w1 (placement pin)"], "Warnings": []}
     assert "volume data stays on w1" in (await api.get("/pyswarm/nodes/w1/volumes"))["Drain"][0]
     assert await api.get("/pyswarm/nodes/w2/volumes") == {"Drain": []}
-    spec = service("web", "cache", replicas=2)
+    spec = service("web", "cache") | {"UpdateConfig": {"Order": "start-first"}}
     warnings = (await api.post("/pyswarm/services/volumes", spec))["Warnings"]
-    assert "volume cache has separate data on each node" in warnings[0]
+    assert "two tasks would write to volume cache" in warnings[0]
     warnings = [f"WARNING: {text}" for text in warnings]
     assert (await api.post("/services/create", spec, 201))["Warnings"] == warnings
     version = (await api.get("/services/web"))["Version"]["Index"]

@@ -218,7 +218,7 @@ def test_services_without_bound_volumes_fail_over(cluster: Cluster, client: Comm
     others = {
         "plain": ("--replicas", "1"),
         "options": ("--mount", f"source=memory,target=/data,{in_memory}"),
-        "replicas": ("--mount", "source=each,target=/data", "--replicas", "3"),
+        "replicas": ("--mount", f"source=each,target=/data,volume-label={PLACEMENT}=any", "--replicas", "3"),
         "global": ("--mount", "source=everywhere,target=/data", "--mode", "global"),
     }
     expected = {"db": 1, "plain": 1, "options": 1, "replicas": 3, "global": 1}

@@ -60,8 +60,9 @@ def test_mistakes_are_refused_or_announced() -> None:
         cluster.pyswarm("m1", "exec", "docker_web.1", "touch", "/uploads/photo")
         cluster.join("w1", "worker")
         cluster.wait_ready(2)
-        assert "docker_web stays where it is" in cluster.pyswarm("m1", "service", "rebalance", "--all")
-        for slot in (1, 2):
+        cluster.pyswarm("m1", "service", "rebalance", "--all")
+        cluster.pyswarm("m1", "service", "scale", "docker_web=3")
+        for slot in (1, 2, 3):
             assert cluster.pyswarm("m1", "exec", f"docker_web.{slot}", "ls", "/uploads") == "photo\n"
 
         _, output = run("shop", "pyswarm leave --force")

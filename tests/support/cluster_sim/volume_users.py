@@ -43,7 +43,7 @@ from tests.support.memory.small_cluster import spec
 SERVICES = {
     "db": (1, ("data", "log")),
     "slots": (4, ("slot-{{.Task.Slot}}",)),
-    "app": (1, ("files",)),
+    "app": (3, ("files",)),
     "worker": (1, ("files",)),
     "proxy": (3, (SOMETIMES_BOUND,)),
     "reader": (2, (SOMETIMES_BOUND,)),
@@ -129,6 +129,8 @@ class VolumeUsers(Users):
     def _task_of(self, name: str, mode: ServiceMode) -> TaskSpec:
         rng = self._rng
         task = self._task(mode) if rng.random() < 0.3 else spec(image=rng.choice(images.GOOD)).task
+        if name == "app" and task.placement is not None:  # a limit would ask for a volume on each node
+            task = replace(task, placement=replace(task.placement, max_replicas=0))
         mounts = tuple(
             Mount(MountType.VOLUME, source, f"/{number}", volume=VolumeOptions(labels=self._settings(source)))
             for number, source in enumerate(SERVICES[name][1])

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from core.errors import FailedPrecondition, InvalidArgument
-from core.model import Hook, NodeState, RunOptions, Service, ServiceMode, ServiceSpec, TaskState, Volume
+from core.model import Hook, NodeState, Placement, RunOptions, Service, ServiceMode, ServiceSpec, TaskState, Volume
 from manager.hazards.writers import check_no_second_writer
 from manager.workloads.one_offs import one_off_spec
 from tests.support.memory.small_cluster import spec
@@ -73,7 +73,7 @@ def test_job_never_gives_a_volume_a_new_home(cluster: VolumeCluster):
 
 
 def test_job_does_not_bind_the_local_volumes_of_several_replicas(cluster: VolumeCluster):
-    service = cluster.deploy(using(replicas=2))
+    service = cluster.deploy(using(replicas=2, placement=Placement(max_replicas=1)))
     (task,) = cluster.tasks(run(cluster, service.spec).id)
     assert task.node_id == cluster.live(service.id)[0].node_id
     assert cluster.store.named(Volume, "data") is None

@@ -140,7 +140,7 @@ def test_node_label_that_excludes_a_database_has_a_warning(cluster):
 
 @pytest.mark.parametrize(("volume", "expected"), [(mount(), "warned"), (NFS, "silent")])
 def test_drain_of_a_replica_with_its_node_s_own_volume(cluster, volume, expected):
-    cluster.deploy(service("web", volume, replicas=3))
+    cluster.deploy(using(volume, name="web", replicas=3, placement=Placement(max_replicas=1)))
     node = cluster.node("a")
     drained = replace(node, spec=replace(node.spec, availability=Availability.DRAIN))
     assert outcome(judge(cluster, "split", updated_node=drained)) == expected
@@ -209,6 +209,30 @@ def test_second_replica_is_refused_only_on_a_database_s_directory(cluster, sourc
     spec = service("db", replace(source, target=target), env=env)
     cluster.deploy(spec)
     assert outcome(judge(cluster, "second-writer", replace(spec, replicas=2))) == expected
+
+
+@pytest.mark.parametrize(
+    ("image", "target", "expected"),
+    [
+        ("busybox", "/var/lib/postgresql/data", "refused"),
+        ("redis:8", "/data", "refused"),
+        ("docker.elastic.co/elasticsearch/elasticsearch", "/usr/share/elasticsearch/data", "refused"),
+        ("redis:8", "/usr/local/etc/redis", "silent"),
+        ("postgres", "/data", "silent"),
+        ("busybox", "/data", "silent"),
+    ],
+)
+def test_new_database_with_two_replicas_is_refused(cluster, image, target, expected):
+    spec = service("db", replace(mount(), target=target), replicas=2, image=image)
+    assert outcome(judge(cluster, "second-writer", spec)) == expected
+
+
+@pytest.mark.parametrize(
+    ("target", "expected"), [("/data", "warned"), ("/var/log/postgresql", "silent"), ("/root/.cache", "silent")]
+)
+def test_equal_services_may_share_logs_and_caches(cluster, target, expected):
+    twins = [service(name, replace(mount(), target=target)) for name in ("one", "two")]
+    assert outcome(judge(cluster, "second-writer", *twins)) == expected
 
 
 @pytest.mark.parametrize(("source", "expected"), [(mount(), "warned"), (NFS, "refused")])

@@ -7,10 +7,13 @@ import pytest
 from core.errors import FailedPrecondition, InvalidArgument
 from core.model import (
     Availability,
+    EndpointSpec,
     LocalState,
     LocalVolume,
     NodeState,
     Placement,
+    PortConfig,
+    PublishMode,
     ResourceRequirements,
     Resources,
     ServiceMode,
@@ -34,6 +37,7 @@ from manager.validation import validate_service_spec
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 
 START_FIRST = UpdateConfig(order=UpdateOrder.START_FIRST)
+HOST_PORT = EndpointSpec(ports=(PortConfig(target_port=80, published_port=80, publish_mode=PublishMode.HOST),))
 
 
 @pytest.fixture
@@ -112,7 +116,10 @@ def test_REP_07_drain_stops_a_pinned_task_until_the_node_is_active(cluster):
         using(mount("data-{{.Task.ID}}")),
         using(mount("")),
         using(mount(read_only=True)),
-        using(replicas=3),
+        using(replicas=3, placement=Placement(max_replicas=1)),
+        using(replicas=3, placement=Placement(max_replicas=2)),
+        replace(using(replicas=3), endpoint=HOST_PORT),
+        using(replace(mount(), target="/var/lib/mysql"), replicas=3),  # Docker's clients are not refused
         using(replicas=None, mode=ServiceMode.GLOBAL),
     ],
 )
@@ -184,22 +191,59 @@ def test_REP_03_each_slot_returns_to_its_own_volume(cluster):
     assert {slot: cluster.volume(f"data-{slot}").node_id for slot in before} == before
 
 
-def test_REP_03_first_replica_keeps_its_volume_when_the_service_is_scaled(cluster):
-    db = cluster.deploy(using())
-    first = cluster.only_task(db)
-    cluster.update(db.id, using(replicas=4))
+@pytest.mark.parametrize("sizes", [[3], [1, 4], [3, 0, 2], [4, 1, 3]])
+def test_all_replicas_run_on_the_home(cluster, sizes):
+    web = cluster.deploy(using(replicas=sizes[0]))
+    for size in sizes:
+        assert problems.of_spec(cluster.store, using(replicas=size)) == []
+        cluster.update(web.id, using(replicas=size))
+        cluster.follow()
+        assert list(places(cluster, web).values()) == size * [cluster.volume().node_id]
+    assert (cluster.volume().generation, cluster.problems(web)) == (1, "")
+
+
+def test_replicas_of_one_volume_may_start_first(cluster):
+    spec = replace(using(replicas=2), update=START_FIRST)
+    web = cluster.deploy(spec)
+    cluster.force_update(web)
+    assert [task.desired_state for task in cluster.live(web.id)].count(TaskState.RUNNING) > 2
+    assert problems.of_spec(cluster.store, spec) == []
+
+
+def test_empty_volumes_of_readers_do_not_split_the_replicas(cluster):
+    reader = cluster.deploy(using(mount(read_only=True), name="reader", replicas=3))
+    for node_id in "abc":
+        cluster.report_volumes(node_id, volumes=(LocalVolume("data"),))
+    web = cluster.deploy(using(replicas=3))
+    assert {*places(cluster, web).values(), *places(cluster, reader).values()} == {cluster.volume().node_id}
+
+
+def test_volume_that_exists_on_several_nodes_stays_so_until_one_is_adopted(cluster):
+    for node_id in "abc":
+        cluster.report_volumes(node_id, volumes=(LocalVolume("data"),))
+    web = cluster.deploy(using(replicas=3))
+    assert set(places(cluster, web).values()) == set("abc")
+    cluster.command(VolumeAction.ADOPT, node="b")
     cluster.follow()
-    assert len(set(places(cluster, db).values())) == 3
-    assert "separate data on each node" in problems.of_spec(cluster.store, using(replicas=4))[0]
-    assert "runs away from its data" in cluster.problems(db)
-    cluster.update(db.id, using())
+    assert list(places(cluster, web).values()) == 3 * ["b"]
+
+
+def test_REP_03_first_replica_keeps_its_volume_when_each_node_gets_one(cluster):
+    spec = using(placement=Placement(max_replicas=1))
+    db = cluster.deploy(spec)
+    first = cluster.only_task(db)
+    cluster.update(db.id, replace(spec, replicas=3))
+    cluster.follow()
+    assert (len(set(places(cluster, db).values())), cluster.problems(db)) == (3, "")
+    cluster.update(db.id, spec)
     cluster.follow()
     assert (cluster.only_task(db), cluster.volume().generation) == (first, 1)
 
 
 def test_last_replica_binds_the_volume_of_its_node(cluster):
-    db = cluster.deploy(using(replicas=3))
-    cluster.update(db.id, using())
+    spec = using(replicas=3, placement=Placement(max_replicas=1))
+    db = cluster.deploy(spec)
+    cluster.update(db.id, replace(spec, replicas=1))
     assert cluster.volume().node_id == cluster.only_task(db).node_id
 
 

@@ -225,10 +225,10 @@ def test_the_volume_of_a_sidecar_keeps_and_moves_the_group():
     assert cluster.volume("data").node_id == cluster.running(web.id)[0].node_id == target
 
 
-@pytest.mark.parametrize(("name", "homes"), [("logs", 0), ("logs-{{.Task.Slot}}", 3)])
+@pytest.mark.parametrize(("name", "homes"), [("logs", 1), ("logs-{{.Task.Slot}}", 3)])
 def test_a_volume_of_both_members_follows_the_replicas_of_the_main_service(name, homes):
     cluster = VolumeCluster()
     cluster.create(sidecar(base=using(mount(name), name="proxy")))
     cluster.deploy(using(mount(name), name="web", replicas=3))
-    assert sorted(node for _, node in pairs(cluster)) == ["a", "b", "c"]
+    assert (len(pairs(cluster)), len({node for _, node in pairs(cluster)})) == (3, homes)
     assert len({claim.volume_id for task in cluster.store.tasks() for claim in task.volumes}) == homes

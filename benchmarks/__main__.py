@@ -37,6 +37,7 @@ PROGRAMS = {
     "podman": "podman",
     "restic": "restic",
     "sshd": "openssh-server",
+    "wireguard-go": "wireguard-go",
     "wrk": "wrk",
 }
 """The programs that the benchmarks need, and their packages in Debian."""
@@ -54,6 +55,7 @@ RUNS = {
     "lists": "lists --rounds 1 --only 'docker node ls' --only 'service ps large'",
     "networks": "networks --rounds 3 --only tasks --only published --only names",
     "lost_node": "lost_node --rounds 2",
+    "encryption": "networks --rounds 3 --only encrypted",
     "tunnel": "tunnel",
     "relay": "relay --seconds 2",
     "raft": "raft --rounds 3 --seconds 2 --kills 10 --only one_client --only many_clients --only fail_over"

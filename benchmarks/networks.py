@@ -5,6 +5,8 @@
 - published: connections of an outside client to a published port, through a node without a task of the service. They
   are compared with a container without pyswarm, to which the client's packets are routed directly, and with the hosts'
   own network. The shortest path through the same two nodes is also compared with this container.
+- encrypted: connections from a task to a service on another node in an encrypted network, compared with a plain one.
+  All other measures use plain networks.
 - names: DNS queries of a container.
 - creation: time from the request until a task runs, with and without a network. It is compared with the time to
   start a container without pyswarm.
@@ -115,9 +117,9 @@ class Hosts:
         subprocess.run(["ip", "-n", name, "route", "add", "10.78.0.0/24", "via", self.exit.address], check=True)
         return Path("/run/netns", name)
 
-    def virtual_ip(self) -> str:
-        service = self.cluster.api(self.entry).get("/services/server")
-        network = self.cluster.api(self.entry).get(f"/networks/{NETWORK}")["Id"]
+    def virtual_ip(self, service_name: str = "server", network_name: str = NETWORK) -> str:
+        service = self.cluster.api(self.entry).get(f"/services/{service_name}")
+        network = self.cluster.api(self.entry).get(f"/networks/{network_name}")["Id"]
         found = (item["Addr"] for item in service["Endpoint"]["VirtualIPs"] if item["NetworkID"] == network)
         return str(next(found).partition("/")[0])
 
@@ -167,6 +169,20 @@ def tasks(hosts: Hosts, rounds: int, seconds: int) -> dict[str, Any]:
         "host": Side(namespace(hosts.entry), Server(hosts.plain_server, hosts.exit.address)),
     }
     return compare(sides, rounds, seconds)
+
+
+def encrypted(hosts: Hosts, rounds: int, seconds: int) -> dict[str, Any]:
+    hosts.pyswarm("network", "create", "--opt=encrypted", "secret")
+    hosts.create("secret-server", hosts.exit, "--network", "secret")
+    hosts.create("secret-client", hosts.entry, "--network", "secret")
+    server = Server(hosts.serve(hosts.inside("secret-server", hosts.exit)), hosts.virtual_ip("secret-server", "secret"))
+    sides = {
+        "encrypted": Side(hosts.inside("secret-client", hosts.entry), server),
+        "plain": Side(hosts.inside("client", hosts.entry), Server(hosts.server, hosts.virtual_ip())),
+    }
+    compare(sides, rounds=1, seconds=1)  # the first packets wait for the handshake
+    tunnel = hosts.cluster.api(hosts.entry).get("/nodes/m1")["Tunnel"]
+    return {**compare(sides, rounds, seconds), "implementation": tunnel["Implementation"]}
 
 
 def published(hosts: Hosts, rounds: int, seconds: int) -> dict[str, Any]:
@@ -253,6 +269,7 @@ MEASURES: dict[str, Callable[[Hosts, int, int], dict[str, Any]]] = {
     "published": published,
     "names": names,
     "creation": creation,
+    "encrypted": encrypted,
 }
 
 

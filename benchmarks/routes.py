@@ -31,7 +31,7 @@ from core.model.routes import Route
 from core.settings.routes import ROUTER_NAME, route_labels
 from tests.clients.run import TRAEFIK, install_from_conda
 from tests.clients.traefik_image import IMAGE, import_traefik
-from tests.support.lab.cluster import CONFIG, SERVE, SLOW_HEARTBEAT, SWARM_POLICY, Cluster, new_hosts
+from tests.support.lab.cluster import CONFIG, PLAIN_NETWORKS, SERVE, SLOW_HEARTBEAT, SWARM_POLICY, Cluster, new_hosts
 from tests.support.lab.newer_haproxy import HAPROXY_3_IMAGE, use_haproxy_3
 from tests.support.servers.pebble import Pebble, run_pebble, server_certificate
 
@@ -210,7 +210,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as folder, new_hosts(1, 1) as cluster:
         for host in cluster.hosts:
             import_traefik(host)
-        cluster.form(*SWARM_POLICY, *SLOW_HEARTBEAT)
+        cluster.form(PLAIN_NETWORKS, *SWARM_POLICY, *SLOW_HEARTBEAT)
         with run_pebble(str(CONFIG.subnet[1])) as pebble:
             results["certificate"] = first_certificates(cluster, pebble, Path(folder), options.rounds)
         report_progress(json.dumps(results))

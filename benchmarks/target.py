@@ -47,7 +47,8 @@ class Target(ABC):
     def form(self) -> None:
         first, *others = self.hosts
         address = f"{first.address}:2377"
-        self.api(first).post("/swarm/init", {"ListenAddr": "0.0.0.0:2377", "AdvertiseAddr": first.address, "Spec": {}})
+        own = {"ListenAddr": "0.0.0.0:2377", "AdvertiseAddr": first.address}
+        self.api(first).post("/swarm/init", {**own, "Spec": {"EncryptNetworks": False}})  # as Swarm's networks are
         for host in others:
             tokens = self.api(first).get("/swarm")["JoinTokens"]
             body = {

@@ -72,7 +72,7 @@ class Code(StrEnum):
     RELAY_PORT = "relay-port"
     """Other nodes cannot connect to a node's TCP port 7947."""
     ENCRYPTION = "encryption"
-    """Plain networks connect nodes over public addresses, or their conversion is not complete."""
+    """A node blocks or delays the conversion of plain networks to encrypted ones."""
     MTU = "mtu"
     """Large packets are lost between nodes, while small ones pass."""
     PACKET_LOSS = "packet-loss"

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from proto import access_pb2 as proto_dot_access__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x0eproto/ca.proto\x12\npyswarm.v1\x1a\x12proto/access.proto\"\x12\n\x10GetRootCARequest\"V\n\x11GetRootCAResponse\x12\x0c\n\x04\x63\x65rt\x18\x01 \x01(\x0c\x12\x0b\n\x03now\x18\x02 \x01(\x03\x12\x16\n\x0e\x64\x61ta_path_port\x18\x03 \x01(\r\x12\x0e\n\x06\x66ormat\x18\x04 \x01(\r\"|\n\x17IssueCertificateRequest\x12\r\n\x05token\x18\x01 \x01(\t\x12\x0b\n\x03\x63sr\x18\x02 \x01(\x0c\x12\x14\n\x0c\x61vailability\x18\x03 \x01(\x05\x12/\n\taddresses\x18\x04 \x01(\x0b\x32\x1c.pyswarm.v1.JoiningAddresses\"6\n\x10JoiningAddresses\x12\x11\n\tdata_path\x18\x01 \x01(\t\x12\x0f\n\x07of_host\x18\x02 \x03(\t\"&\n\x17RenewCertificateRequest\x12\x0b\n\x03\x63sr\x18\x01 \x01(\x0c\"_\n\x19ReplaceCertificateRequest\x12\x0b\n\x03\x63sr\x18\x01 \x01(\x0c\x12\x13\n\x0b\x63\x65rtificate\x18\x02 \x01(\x0c\x12\x11\n\tsignature\x18\x03 \x01(\x0c\x12\r\n\x05token\x18\x04 \x01(\t\"p\n\x18IssueCertificateResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\x05\x12\x12\n\ncluster_id\x18\x03 \x01(\t\x12\x13\n\x0b\x63\x65rtificate\x18\x04 \x01(\x0c\x12\x0c\n\x04root\x18\x05 \x01(\x0c\x32\xa9\x02\n\tBootstrap\x12N\n\tGetRootCA\x12\x1c.pyswarm.v1.GetRootCARequest\x1a\x1d.pyswarm.v1.GetRootCAResponse\"\x04\xc8\xf3\x18\x03\x12\x63\n\x10IssueCertificate\x12#.pyswarm.v1.IssueCertificateRequest\x1a$.pyswarm.v1.IssueCertificateResponse\"\x04\xc8\xf3\x18\x03\x12g\n\x12ReplaceCertificate\x12%.pyswarm.v1.ReplaceCertificateRequest\x1a$.pyswarm.v1.IssueCertificateResponse\"\x04\xc8\xf3\x18\x03\x32\xce\x01\n\x06NodeCA\x12\x63\n\x10RenewCertificate\x12#.pyswarm.v1.RenewCertificateRequest\x1a$.pyswarm.v1.IssueCertificateResponse\"\x04\xc8\xf3\x18\x02\x12_\n\x0c\x46orwardIssue\x12#.pyswarm.v1.IssueCertificateRequest\x1a$.pyswarm.v1.IssueCertificateResponse\"\x04\xc8\xf3\x18\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x0eproto/ca.proto\x12\npyswarm.v1\x1a\x12proto/access.proto\"\x12\n\x10GetRootCARequest\"V\n\x11GetRootCAResponse\x12\x0c\n\x04\x63\x65rt\x18\x01 \x01(\x0c\x12\x0b\n\x03now\x18\x02 \x01(\x03\x12\x16\n\x0e\x64\x61ta_path_port\x18\x03 \x01(\r\x12\x0e\n\x06\x66ormat\x18\x04 \x01(\r\"|\n\x17IssueCertificateRequest\x12\r\n\x05token\x18\x01 \x01(\t\x12\x0b\n\x03\x63sr\x18\x02 \x01(\x0c\x12\x14\n\x0c\x61vailability\x18\x03 \x01(\x05\x12/\n\taddresses\x18\x04 \x01(\x0b\x32\x1c.pyswarm.v1.JoiningAddresses\"R\n\x10JoiningAddresses\x12\x11\n\tdata_path\x18\x01 \x01(\t\x12\x0f\n\x07of_host\x18\x02 \x03(\t\x12\x1a\n\x12\x65ncryption_problem\x18\x03 \x01(\t\"&\n\x17RenewCertificateRequest\x12\x0b\n\x03\x63sr\x18\x01 \x01(\x0c\"_\n\x19ReplaceCertificateRequest\x12\x0b\n\x03\x63sr\x18\x01 \x01(\x0c\x12\x13\n\x0b\x63\x65rtificate\x18\x02 \x01(\x0c\x12\x11\n\tsignature\x18\x03 \x01(\x0c\x12\r\n\x05token\x18\x04 \x01(\t\"p\n\x18IssueCertificateResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\x05\x12\x12\n\ncluster_id\x18\x03 \x01(\t\x12\x13\n\x0b\x63\x65rtificate\x18\x04 \x01(\x0c\x12\x0c\n\x04root\x18\x05 \x01(\x0c\x32\xa9\x02\n\tBootstrap\x12N\n\tGetRootCA\x12\x1c.pyswarm.v1.GetRootCARequest\x1a\x1d.pyswarm.v1.GetRootCAResponse\"\x04\xc8\xf3\x18\x03\x12\x63\n\x10IssueCertificate\x12#.pyswarm.v1.IssueCertificateRequest\x1a$.pyswarm.v1.IssueCertificateResponse\"\x04\xc8\xf3\x18\x03\x12g\n\x12ReplaceCertificate\x12%.pyswarm.v1.ReplaceCertificateRequest\x1a$.pyswarm.v1.IssueCertificateResponse\"\x04\xc8\xf3\x18\x03\x32\xce\x01\n\x06NodeCA\x12\x63\n\x10RenewCertificate\x12#.pyswarm.v1.RenewCertificateRequest\x1a$.pyswarm.v1.IssueCertificateResponse\"\x04\xc8\xf3\x18\x02\x12_\n\x0c\x46orwardIssue\x12#.pyswarm.v1.IssueCertificateRequest\x1a$.pyswarm.v1.IssueCertificateResponse\"\x04\xc8\xf3\x18\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -49,15 +49,15 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_ISSUECERTIFICATEREQUEST']._serialized_start=158
   _globals['_ISSUECERTIFICATEREQUEST']._serialized_end=282
   _globals['_JOININGADDRESSES']._serialized_start=284
-  _globals['_JOININGADDRESSES']._serialized_end=338
-  _globals['_RENEWCERTIFICATEREQUEST']._serialized_start=340
-  _globals['_RENEWCERTIFICATEREQUEST']._serialized_end=378
-  _globals['_REPLACECERTIFICATEREQUEST']._serialized_start=380
-  _globals['_REPLACECERTIFICATEREQUEST']._serialized_end=475
-  _globals['_ISSUECERTIFICATERESPONSE']._serialized_start=477
-  _globals['_ISSUECERTIFICATERESPONSE']._serialized_end=589
-  _globals['_BOOTSTRAP']._serialized_start=592
-  _globals['_BOOTSTRAP']._serialized_end=889
-  _globals['_NODECA']._serialized_start=892
-  _globals['_NODECA']._serialized_end=1098
+  _globals['_JOININGADDRESSES']._serialized_end=366
+  _globals['_RENEWCERTIFICATEREQUEST']._serialized_start=368
+  _globals['_RENEWCERTIFICATEREQUEST']._serialized_end=406
+  _globals['_REPLACECERTIFICATEREQUEST']._serialized_start=408
+  _globals['_REPLACECERTIFICATEREQUEST']._serialized_end=503
+  _globals['_ISSUECERTIFICATERESPONSE']._serialized_start=505
+  _globals['_ISSUECERTIFICATERESPONSE']._serialized_end=617
+  _globals['_BOOTSTRAP']._serialized_start=620
+  _globals['_BOOTSTRAP']._serialized_end=917
+  _globals['_NODECA']._serialized_start=920
+  _globals['_NODECA']._serialized_end=1126
 # @@protoc_insertion_point(module_scope)

@@ -102,8 +102,11 @@ class JoiningAddresses(_message.Message):
 
     DATA_PATH_FIELD_NUMBER: _builtins.int
     OF_HOST_FIELD_NUMBER: _builtins.int
+    ENCRYPTION_PROBLEM_FIELD_NUMBER: _builtins.int
     data_path: _builtins.str
     """where other nodes would send the packets of networks"""
+    encryption_problem: _builtins.str
+    """why the node cannot encrypt networks; empty if it can"""
     @_builtins.property
     def of_host(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the addresses of the node's own interfaces"""
@@ -113,10 +116,11 @@ class JoiningAddresses(_message.Message):
         *,
         data_path: _builtins.str = ...,
         of_host: _abc.Iterable[_builtins.str] | None = ...,
+        encryption_problem: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_path", b"data_path", "of_host", b"of_host"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_path", b"data_path", "encryption_problem", b"encryption_problem", "of_host", b"of_host"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1459,7 +1459,7 @@ class ClusterSpec(_message.Message):
         heartbeat_tick: _builtins.int = ...,
         volume_placement: _builtins.str = ...,
         image_cache: _builtins.str = ...,
-        encrypt_networks: _builtins.bool = ...,
+        encrypt_networks: _builtins.bool | None = ...,
         release_policy: _builtins.str = ...,
         release_history: _builtins.int | None = ...,
         log_limit: _builtins.int | None = ...,
@@ -1467,12 +1467,14 @@ class ClusterSpec(_message.Message):
         backup_check: _builtins.int | None = ...,
         node_grace_period: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_backup_check", b"_backup_check", "_log_limit", b"_log_limit", "_node_grace_period", b"_node_grace_period", "_release_history", b"_release_history", "backup_check", b"backup_check", "log_driver", b"log_driver", "log_limit", b"log_limit", "node_grace_period", b"node_grace_period", "release_history", b"release_history"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_backup_check", b"_backup_check", "_encrypt_networks", b"_encrypt_networks", "_log_limit", b"_log_limit", "_node_grace_period", b"_node_grace_period", "_release_history", b"_release_history", "backup_check", b"backup_check", "encrypt_networks", b"encrypt_networks", "log_driver", b"log_driver", "log_limit", b"log_limit", "node_grace_period", b"node_grace_period", "release_history", b"release_history"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_backup_check", b"_backup_check", "_log_limit", b"_log_limit", "_node_grace_period", b"_node_grace_period", "_release_history", b"_release_history", "auto_lock", b"auto_lock", "backup", b"backup", "backup_check", b"backup_check", "election_tick", b"election_tick", "encrypt_networks", b"encrypt_networks", "force_rotate", b"force_rotate", "heartbeat_period", b"heartbeat_period", "heartbeat_tick", b"heartbeat_tick", "image_cache", b"image_cache", "keep_old_snapshots", b"keep_old_snapshots", "labels", b"labels", "log_driver", b"log_driver", "log_entries_for_slow_followers", b"log_entries_for_slow_followers", "log_limit", b"log_limit", "name", b"name", "node_cert_expiry", b"node_cert_expiry", "node_grace_period", b"node_grace_period", "release_history", b"release_history", "release_policy", b"release_policy", "snapshot_interval", b"snapshot_interval", "task_history_limit", b"task_history_limit", "volume_placement", b"volume_placement"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_backup_check", b"_backup_check", "_encrypt_networks", b"_encrypt_networks", "_log_limit", b"_log_limit", "_node_grace_period", b"_node_grace_period", "_release_history", b"_release_history", "auto_lock", b"auto_lock", "backup", b"backup", "backup_check", b"backup_check", "election_tick", b"election_tick", "encrypt_networks", b"encrypt_networks", "force_rotate", b"force_rotate", "heartbeat_period", b"heartbeat_period", "heartbeat_tick", b"heartbeat_tick", "image_cache", b"image_cache", "keep_old_snapshots", b"keep_old_snapshots", "labels", b"labels", "log_driver", b"log_driver", "log_entries_for_slow_followers", b"log_entries_for_slow_followers", "log_limit", b"log_limit", "name", b"name", "node_cert_expiry", b"node_cert_expiry", "node_grace_period", b"node_grace_period", "release_history", b"release_history", "release_policy", b"release_policy", "snapshot_interval", b"snapshot_interval", "task_history_limit", b"task_history_limit", "volume_placement", b"volume_placement"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__backup_check: _TypeAlias = _typing.Literal["backup_check"]  # noqa: Y015
     _WhichOneofArgType__backup_check: _TypeAlias = _typing.Literal["_backup_check", b"_backup_check"]  # noqa: Y015
+    _WhichOneofReturnType__encrypt_networks: _TypeAlias = _typing.Literal["encrypt_networks"]  # noqa: Y015
+    _WhichOneofArgType__encrypt_networks: _TypeAlias = _typing.Literal["_encrypt_networks", b"_encrypt_networks"]  # noqa: Y015
     _WhichOneofReturnType__log_limit: _TypeAlias = _typing.Literal["log_limit"]  # noqa: Y015
     _WhichOneofArgType__log_limit: _TypeAlias = _typing.Literal["_log_limit", b"_log_limit"]  # noqa: Y015
     _WhichOneofReturnType__node_grace_period: _TypeAlias = _typing.Literal["node_grace_period"]  # noqa: Y015
@@ -1481,6 +1483,8 @@ class ClusterSpec(_message.Message):
     _WhichOneofArgType__release_history: _TypeAlias = _typing.Literal["_release_history", b"_release_history"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__backup_check) -> _WhichOneofReturnType__backup_check | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__encrypt_networks) -> _WhichOneofReturnType__encrypt_networks | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__log_limit) -> _WhichOneofReturnType__log_limit | None: ...
     @_typing.overload
@@ -2144,6 +2148,7 @@ class Node(_message.Message):
     CLOCK_DIFFERENCE_FIELD_NUMBER: _builtins.int
     NAT_ADDRESS_FIELD_NUMBER: _builtins.int
     OTHER_VERSION_SINCE_FIELD_NUMBER: _builtins.int
+    NEEDS_FIRST_HANDSHAKE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     role: _builtins.int
     certificate_expires_at: _builtins.int
@@ -2155,6 +2160,7 @@ class Node(_message.Message):
     clock_difference: _builtins.int
     nat_address: _builtins.str
     other_version_since: _builtins.int
+    needs_first_handshake: _builtins.bool
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -2208,10 +2214,11 @@ class Node(_message.Message):
         clock_difference: _builtins.int = ...,
         nat_address: _builtins.str = ...,
         other_version_since: _builtins.int = ...,
+        needs_first_handshake: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["description", b"description", "manager", b"manager", "meta", b"meta", "spec", b"spec", "status", b"status", "tunnel", b"tunnel", "volumes", b"volumes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_due", b"certificate_due", "certificate_expires_at", b"certificate_expires_at", "certificate_issuer", b"certificate_issuer", "clock_difference", b"clock_difference", "clones", b"clones", "description", b"description", "engine_returned_at", b"engine_returned_at", "id", b"id", "machine_id", b"machine_id", "manager", b"manager", "meta", b"meta", "nat_address", b"nat_address", "network_errors", b"network_errors", "never_manager", b"never_manager", "other_version_since", b"other_version_since", "port_errors", b"port_errors", "returned_at", b"returned_at", "role", b"role", "route_errors", b"route_errors", "spec", b"spec", "status", b"status", "tunnel", b"tunnel", "unreachable_peers", b"unreachable_peers", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_due", b"certificate_due", "certificate_expires_at", b"certificate_expires_at", "certificate_issuer", b"certificate_issuer", "clock_difference", b"clock_difference", "clones", b"clones", "description", b"description", "engine_returned_at", b"engine_returned_at", "id", b"id", "machine_id", b"machine_id", "manager", b"manager", "meta", b"meta", "nat_address", b"nat_address", "needs_first_handshake", b"needs_first_handshake", "network_errors", b"network_errors", "never_manager", b"never_manager", "other_version_since", b"other_version_since", "port_errors", b"port_errors", "returned_at", b"returned_at", "role", b"role", "route_errors", b"route_errors", "spec", b"spec", "status", b"status", "tunnel", b"tunnel", "unreachable_peers", b"unreachable_peers", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2257,9 +2264,11 @@ class TunnelReport(_message.Message):
     UNREACHABLE_FIELD_NUMBER: _builtins.int
     UNCONNECTED_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
+    HAS_HANDSHAKE_FIELD_NUMBER: _builtins.int
     key: _builtins.bytes
     next_key: _builtins.bytes
     error: _builtins.str
+    has_handshake: _builtins.bool
     @_builtins.property
     def unreachable(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -2272,10 +2281,11 @@ class TunnelReport(_message.Message):
         unreachable: _abc.Iterable[_builtins.str] | None = ...,
         unconnected: _abc.Iterable[_builtins.str] | None = ...,
         error: _builtins.str = ...,
+        has_handshake: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "key", b"key", "next_key", b"next_key", "unconnected", b"unconnected", "unreachable", b"unreachable"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "has_handshake", b"has_handshake", "key", b"key", "next_key", b"next_key", "unconnected", b"unconnected", "unreachable", b"unreachable"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -81,7 +81,7 @@ class Cluster:
     time: ClusterTime | None = None
     """None until the first step of the clock or cold start."""
     conversion: Conversion | None = None
-    """None unless networks are being encrypted, or the last attempt has failed."""
+    """None unless networks are being encrypted, or a node blocks their conversion."""
 
     @property
     def is_of_newer_version(self) -> bool:

@@ -10,6 +10,8 @@ from core.model.tunnels import Tunnel, TunnelReport
 
 DEVICE_PREFIX = "pvx"
 """The names of the VXLAN devices begin with this."""
+FIRST_PROBES_TIMEOUT = 30.0
+"""Seconds for which a join waits for the result of the new node's probes."""
 PROBES = "probe-responses"
 """The network feature of a node whose kernel responds to probes."""
 

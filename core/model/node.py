@@ -41,6 +41,8 @@ class Node:
     """None until the node has had an encrypted network."""
     unreachable_peers: tuple[str, ...] = ()
     """The ids of the nodes with which the tunnel's handshakes fail."""
+    needs_first_handshake: bool = False
+    """Whether the node has joined a cluster with encrypted networks, and has not completed a handshake since."""
     machine_id: str = ""
     """Identifies the hardware that runs the node; empty if unknown."""
     clones: tuple[str, ...] = ()

@@ -236,8 +236,12 @@ class ClusterSpec:
     """The default `core.settings.volumes.Policy`. Empty means `prefer`."""
     image_cache: str = ""
     """`on` if the cluster keeps copies of the images that tasks pull from registries; else `off` or empty."""
-    encrypt_networks: bool = False
-    """Whether new networks are encrypted, unless they have the option `encrypted=false`."""
+    encrypt_networks: bool | None = False
+    """Whether new networks are encrypted, unless they have the option `encrypted=false`. False is the user's choice.
+
+    None means that the conversion of the plain networks is due, as in the clusters of earlier versions. In a request,
+    it means the default, or no change.
+    """
     release_policy: str = ""
     """`safe`, else `swarm` or empty. Clients choose the defaults of a deployment by it."""
     release_history: int | None = None

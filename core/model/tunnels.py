@@ -26,7 +26,9 @@ ADDRESSES = "100.64.0.0/10"
 KEY_SIZE = 32
 """In bytes."""
 ENCRYPT_COMMAND = "pyswarm update --encrypt-networks"
-PLAIN_IN_PUBLIC = "networks are not encrypted, so their traffic crosses the internet in plain text"
+DECLINE_COMMAND = "pyswarm update --no-encrypt-networks"
+DECLINING_LABEL = "pyswarm.no-encrypt-networks"
+"""A node's label that declines the conversion. Unlike the cluster's setting, it can be set before the upgrade."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +56,8 @@ class TunnelReport:
     """While a conversion checks the nodes: the ids of those with which no handshake has succeeded yet."""
     error: str = ""
     """Why the node cannot set up its tunnel."""
+    has_handshake: bool = False
+    """Whether a handshake with any peer has succeeded."""
 
 
 class ConversionStage(IntEnum):
@@ -68,13 +72,13 @@ class ConversionStage(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Conversion:
-    """The progress of `update --encrypt-networks`."""
+    """The progress of the encryption of a running cluster's networks."""
 
     stage: ConversionStage = ConversionStage.NONE
     awaited: tuple[str, ...] = ()
     """The hostnames of the first nodes for which the stage has waited unusually long."""
     error: str = ""
-    """Why the last check has failed. The stage is then NONE."""
+    """Which nodes block the conversion, and why, in one line each. The stage is then NONE or CHECKING."""
 
 
 def tunnel_remedy(both_behind_nat: bool) -> str:

@@ -14,6 +14,7 @@ from core.transport.rpc import error_of
 from identity.credentials import Credentials
 from identity.model import MANAGER_NAME
 from manager.ca.signing import Issued, admit, parse_availability, reissue, renew, replace_invalid
+from manager.rules.encryption import check_encryption
 from manager.rules.node_addresses import check_joining
 from manager.state.replicator import Replicator
 from manager.state.store import Transaction, View
@@ -83,6 +84,7 @@ class Authority:
             issued = admit(tx, request.token, request.csr, availability, node_id, self._clock.now())
             if request.HasField("addresses"):  # after the check of the token, because the errors name other nodes
                 check_joining(tx, request.addresses.data_path, request.addresses.of_host)
+                check_encryption(tx, request.addresses.encryption_problem)
             return issued
 
         return await self._issue_in_transaction(decide)

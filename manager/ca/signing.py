@@ -49,7 +49,7 @@ def admit(tx: Transaction, token: str, csr: bytes, availability: Availability, n
     cluster = _cluster(tx)
     role = role_of_token(cluster, token)
     node, issued = _certified(cluster, _new_node(node_id, role, availability), csr, now)
-    tx.create(node)
+    tx.create(replace(node, needs_first_handshake=bool(cluster.spec.encrypt_networks)))
     return issued
 
 

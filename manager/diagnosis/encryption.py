@@ -1,25 +1,25 @@
-"""Findings about plain networks between public addresses, and about their conversion."""
+"""Findings about the conversion of plain networks."""
 
 from collections.abc import Iterator
 
-from core.model.node_addresses import is_public
-from core.model.tunnels import ENCRYPT_COMMAND, PLAIN_IN_PUBLIC
+from core.model.tunnels import DECLINE_COMMAND, ENCRYPT_COMMAND
 from manager.finding import CLUSTER, Code, Finding, Severity
-from manager.rules.encryption import is_convertible
-from manager.rules.node_addresses import data_path_of
 from manager.state.store import View
-
-
-def plain_in_public(view: View) -> Iterator[Finding]:
-    """Yield the risk of plain networks. One that has the option encrypted=false is the user's choice."""
-    addresses = [data_path_of(node) for node in view.nodes()]
-    if len(addresses) > 1 and any(map(is_public, addresses)) and any(map(is_convertible, view.networks())):
-        yield Finding(Code.ENCRYPTION, Severity.WARNING, PLAIN_IN_PUBLIC, "encrypt them", command=ENCRYPT_COMMAND)
 
 
 def of_conversion(view: View) -> Iterator[Finding]:
     conversion = view.cluster.conversion if view.cluster is not None else None
-    if conversion is not None and conversion.awaited:
+    if conversion is None:
+        return
+    if conversion.error:
+        yield Finding(
+            Code.ENCRYPTION,
+            Severity.ERROR,
+            f"the networks are not encrypted yet: {'; '.join(conversion.error.splitlines())}",
+            f"the cluster encrypts them as soon as all nodes can take part, unless you run `{DECLINE_COMMAND}`",
+            subject=CLUSTER,
+        )
+    elif conversion.awaited:
         yield Finding(
             Code.ENCRYPTION,
             Severity.WARNING,

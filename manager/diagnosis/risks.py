@@ -32,7 +32,6 @@ from core.settings.volumes import settings_of as volume_settings_of
 from core.settings.zones import ZONE, zone_of
 from core.versions import FORMER_AVAILABILITY, FORMER_HEARTBEAT
 from core.words import shortened
-from manager.diagnosis.encryption import plain_in_public
 from manager.diagnosis.nodes import subject_of_node
 from manager.diagnosis.placement import main_reason
 from manager.diagnosis.quorum import all_volumes, cost_of_loss
@@ -181,7 +180,6 @@ def _missing_zones(nodes: Sequence[Node]) -> Iterator[Finding]:
 
 
 def _precautions(view: View, now: int) -> Iterator[Finding]:
-    yield from plain_in_public(view)
     yield from _missing_notifiers(view)
     yield from _cluster_backup(view, now)
     yield from _unfinished_upgrade(view)

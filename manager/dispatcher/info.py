@@ -72,6 +72,7 @@ def session_info(cluster: ClusterInfo, node: Node) -> pb.SessionInfo:
         volumes=None,
         tunnel=None,
         unreachable_peers=(),
+        needs_first_handshake=False,
         machine_id="",
         clones=(),
         returned_at=(),

@@ -1,29 +1,49 @@
 """The transactions that encrypt the networks of a running cluster. `core.model.tunnels` lists the stages."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 
-from core.errors import FailedPrecondition
+from core.errors import FailedPrecondition, InvalidArgument
 from core.model import Cluster, Node
-from core.model.tunnels import Conversion, ConversionStage
+from core.model.tunnels import DECLINING_LABEL, Conversion, ConversionStage
 from core.settings.network_options import ENCRYPTED
 from core.words import shortened
 from manager.networks.network_state import FEATURE
 from manager.rules.encryption import conversion_stage, encryption_problem, is_convertible
-from manager.rules.nodes import hostname_of
+from manager.rules.nodes import OTHER_VERSION, hostname_of, is_lost, is_outdated
 from manager.state.store import Transaction, View
 
 _LONGEST_ERROR = 2000
 """In bytes."""
 
 
-def with_conversion(view: View, cluster: Cluster) -> Cluster:
-    """Return `cluster` with a conversion that has begun. Raises FailedPrecondition if a node cannot take part."""
-    if conversion_stage(view) is not ConversionStage.NONE:
+def with_choice(view: View, cluster: Cluster, encrypts: bool | None) -> Cluster:
+    """Return `cluster` with a conversion that has begun anew, or that is declined. None changes nothing.
+
+    Raises FailedPrecondition if a node cannot take part, and InvalidArgument if it is too late to decline.
+    """
+    if cluster.spec.encrypt_networks and encrypts is False:
+        raise InvalidArgument("EncryptNetworks cannot be turned off: give a new network the option encrypted=false")
+    if cluster.spec.encrypt_networks or encrypts is None:
         return cluster
-    if obstacles := list(_obstacles(view)):
-        raise FailedPrecondition(_failure(obstacles))
-    return replace(cluster, conversion=Conversion(ConversionStage.CHECKING))
+    if not encrypts:
+        return replace(cluster, spec=replace(cluster.spec, encrypt_networks=False), conversion=None)
+    if found := obstacles(view, needs_lost_nodes=False):
+        raise FailedPrecondition(f"nothing was changed, because not all nodes can encrypt their networks:\n{found}")
+    due = replace(cluster.spec, encrypt_networks=None)
+    return replace(cluster, spec=due, conversion=Conversion(ConversionStage.CHECKING))
+
+
+def declining_nodes(view: View) -> list[Node]:
+    return [node for node in view.nodes() if DECLINING_LABEL in node.spec.labels]
+
+
+def decline(tx: Transaction, cluster: Cluster) -> None:
+    """Replace the nodes' declining labels with the cluster's setting, which outlasts these nodes."""
+    for node in declining_nodes(tx):
+        labels = {key: value for key, value in node.spec.labels.items() if key != DECLINING_LABEL}
+        tx.change(node, spec=replace(node.spec, labels=labels))
+    tx.update(with_choice(tx, cluster, encrypts=False))
 
 
 def advance(tx: Transaction, cluster: Cluster) -> None:
@@ -37,14 +57,9 @@ def advance(tx: Transaction, cluster: Cluster) -> None:
         tx.update(replace(cluster, conversion=None))
 
 
-def give_up(tx: Transaction, cluster: Cluster, reasons: list[str]) -> None:
-    """End a check. The nodes then remove what they have set up for it."""
-    tx.update(replace(cluster, conversion=Conversion(error=_failure(reasons))))
-
-
 def _switch(tx: Transaction, cluster: Cluster) -> None:
-    if obstacles := list(_obstacles(tx)):  # a node has joined during the check
-        give_up(tx, cluster, obstacles)
+    if found := obstacles(tx, needs_lost_nodes=False):  # a node has joined during the check
+        tx.update(replace(cluster, conversion=Conversion(error=found)))
         return
     for network in list(filter(is_convertible, tx.networks())):
         spec = replace(network.spec, options={**network.spec.options, ENCRYPTED: "true"})
@@ -53,18 +68,22 @@ def _switch(tx: Transaction, cluster: Cluster) -> None:
     tx.update(replace(cluster, spec=encrypting, conversion=Conversion(ConversionStage.SWITCHING)))
 
 
-def _obstacles(view: View) -> Iterator[str]:
-    for node in sorted(view.nodes(), key=hostname_of):
-        if reason := _obstacle_of(node):
-            yield f"{hostname_of(node)}: {reason}"
+def obstacles(view: View, needs_lost_nodes: bool) -> str:
+    """Describe the nodes that cannot even take part in the check; empty if there are none."""
+    return describe_faults(view.nodes(), lambda node: _obstacle_of(node, needs_lost_nodes))
 
 
-def _obstacle_of(node: Node) -> str:
+def _obstacle_of(node: Node, needs_lost_nodes: bool) -> str:
+    if needs_lost_nodes and is_lost(node):
+        return "it is down: start it, or remove it with `pyswarm node rm`"
+    if is_outdated(node):
+        return f"{OTHER_VERSION}: run `pyswarm node upgrade`"
     if node.description is None or FEATURE not in node.description.network_features:
         return ""  # it has no networks
     return encryption_problem(node)
 
 
-def _failure(reasons: list[str]) -> str:
-    lines = shortened("\n".join(reasons), _LONGEST_ERROR)
-    return f"nothing was changed, because not all nodes can encrypt their networks:\n{lines}"
+def describe_faults(nodes: Iterable[Node], fault_of: Callable[[Node], str]) -> str:
+    """Return one line for each node that has a fault."""
+    lines = [f"{hostname_of(node)}: {fault}" for node in nodes if (fault := fault_of(node))]
+    return shortened("\n".join(sorted(lines)), _LONGEST_ERROR)

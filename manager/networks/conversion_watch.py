@@ -1,4 +1,4 @@
-"""Moves a conversion to its next stage when the nodes have applied the present one.
+"""Begins a conversion that is due, and moves it to its next stage when the nodes have applied the present one.
 
 Only the stage is stored. A new leader sends each node its networks again, and so gets new acknowledgements.
 """
@@ -11,19 +11,20 @@ from core.clock import SECOND
 from core.model import Cluster, NetworkAck, Node
 from core.model.tunnels import Conversion, ConversionStage
 from manager.dispatcher.feed import Term, Timer
-from manager.networks.conversion import advance, give_up
+from manager.networks.conversion import advance, decline, declining_nodes, describe_faults, obstacles
 from manager.networks.encryption_problems import failed_handshakes
 from manager.networks.network_state import NetworkTable
-from manager.rules.encryption import conversion_stage
 from manager.rules.nodes import hostname_of, is_lost
 from manager.state.store import Transaction
 
 PERIOD = 0.5
 """Seconds between two looks at the acknowledgements."""
+BLOCKED_PERIOD = 5.0
+"""The same while a node blocks the conversion, which can last for days."""
 SLOW = 10 * SECOND
 """After this time (ns) in a stage, the nodes for which it waits are named."""
 CHECK_LIMIT = 45 * SECOND
-"""The time (ns) for the check, in which WireGuard repeats a handshake eight times. Later stages have no limit."""
+"""After this time (ns), in which WireGuard repeats a handshake eight times, the check gets an error. It goes on."""
 _MOST_NAMED = 10
 
 _Change = Callable[[Transaction, Cluster], None]
@@ -36,18 +37,21 @@ class ConversionWatch:
         self._table = table
         self._acks: dict[str, NetworkAck] = {}
         """The last one of each node with a session."""
-        self._stage = ConversionStage.NONE
+        self._progress = Conversion()
         self._since = 0
-        """When (ns) this leader has first seen the stage."""
+        """When (ns) this leader has first seen the stage, or a user has begun the check anew."""
         self._timer: Timer | None = None
 
     def follow(self) -> None:
         """Notice a new stage. Call this after each change of the store."""
-        stage = conversion_stage(self._store)
-        if stage is not self._stage:
-            self._stage, self._since = stage, self._term.clock.now()
-        if stage is not ConversionStage.NONE and self._timer is None:
-            self._timer = self._term.call_later(PERIOD, self._check)
+        cluster, before = self._store.cluster, self._progress
+        if cluster is None:
+            return
+        self._progress = cluster.conversion or Conversion()
+        if self._progress.stage is not before.stage or (before.error and not self._progress.error):
+            self._since = self._term.clock.now()
+        if _has_work(cluster) and self._timer is None:
+            self._timer = self._term.call_later(BLOCKED_PERIOD if self._progress.error else PERIOD, self._check)
 
     def acked(self, node_id: str, ack: NetworkAck) -> None:
         self._acks[node_id] = ack
@@ -62,23 +66,33 @@ class ConversionWatch:
     def _check(self) -> None:
         self._timer = None
         cluster = self._store.cluster
-        if cluster is None or self._stage is ConversionStage.NONE:
+        if cluster is None or not _has_work(cluster):
             return
         if change := self._next_change(cluster):
             self._term.submit(partial(_unless_outdated, cluster, change))
         self.follow()
 
     def _next_change(self, cluster: Cluster) -> _Change | None:
+        progress = cluster.conversion or Conversion()
+        is_due = cluster.spec.encrypt_networks is None
+        if is_due and declining_nodes(self._store):
+            return decline
+        # Only a user's command begins a check while a node is down, and only that check may end without the node.
+        needs_lost_nodes = progress.stage is ConversionStage.NONE or bool(progress.error)
+        if is_due and (found := obstacles(self._store, needs_lost_nodes)):
+            return _storing(cluster, Conversion(error=found))
+        if progress.stage is ConversionStage.NONE:
+            return _storing(cluster, Conversion(ConversionStage.CHECKING))
+
         nodes = sorted((node for node in self._store.nodes() if not is_lost(node)), key=hostname_of)
         awaited = [node for node in nodes if not self._is_done(node)]
         waited = self._term.clock.now() - self._since
         if not awaited:
             return advance
-        if self._stage is ConversionStage.CHECKING and waited > CHECK_LIMIT:
-            return partial(give_up, reasons=self._reasons(awaited))
-        progress = Conversion(self._stage, tuple(map(hostname_of, awaited[:_MOST_NAMED])))
-        if waited > SLOW and progress != cluster.conversion:
-            return lambda tx, stored: tx.update(replace(stored, conversion=progress))
+        if progress.stage is ConversionStage.CHECKING and waited > CHECK_LIMIT:
+            return _storing(cluster, Conversion(progress.stage, error=self._reasons(awaited)))
+        if waited > SLOW and not progress.error:
+            return _storing(cluster, Conversion(progress.stage, tuple(map(hostname_of, awaited[:_MOST_NAMED]))))
         return None
 
     def _is_done(self, node: Node) -> bool:
@@ -106,12 +120,21 @@ class ConversionWatch:
         peers = self._unconnected(node)
         return [peer for peer in peers if node.nat_address or len(self._unconnected(peer)) >= len(peers)]
 
-    def _reasons(self, awaited: list[Node]) -> list[str]:
+    def _reasons(self, awaited: list[Node]) -> str:
         """Describe the nodes' own faults, or else their failed handshakes, which such a fault would explain."""
-        faults = {hostname_of(node): self._own_fault(node) for node in awaited}
-        if not any(faults.values()):
-            faults = {hostname_of(node): failed_handshakes(node, self._suspects(node)) for node in awaited}
-        return [f"{name}: {reason}" for name, reason in faults.items() if reason]
+        own_faults = describe_faults(awaited, self._own_fault)
+        return own_faults or describe_faults(awaited, lambda node: failed_handshakes(node, self._suspects(node)))
+
+
+def _has_work(cluster: Cluster) -> bool:
+    return cluster.spec.encrypt_networks is None or cluster.conversion is not None
+
+
+def _storing(cluster: Cluster, progress: Conversion) -> _Change | None:
+    """Return the change that stores `progress`; None if the cluster has it already."""
+    if progress == cluster.conversion:
+        return None
+    return lambda tx, stored: tx.update(replace(stored, conversion=progress))
 
 
 def _unless_outdated(seen: Cluster, change: _Change, tx: Transaction) -> None:

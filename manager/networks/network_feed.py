@@ -129,9 +129,17 @@ class NetworkFeed(Feed):
         if ack.tunnel is not None:
             tunnels.check_report(self._store, node_id, ack.tunnel)
         self.term.update_node(node_id, "tunnel", partial(tunnels.with_report, report=ack.tunnel))
+        if (ack.tunnel is not None and ack.tunnel.has_handshake) or not self._table.has_tunnel_partner(node_id):
+            self._admit(node_id)
         self.acked(node_id, ack)
         errors = [error for error in ack.errors if self._store.network(error.network_id) is not None]
         self.term.update_node(node_id, "network errors", lambda _, node: with_network_errors(node, errors))
+
+    def _admit(self, node_id: str) -> None:
+        """Let a new node get tasks."""
+        node = self._store.node(node_id)
+        if node is not None and node.needs_first_handshake:
+            self.term.update_node(node_id, "handshake", lambda _, new: replace(new, needs_first_handshake=False))
 
     def allow_switch(self, node_id: str, next_key: bytes) -> None:
         """Let the node switch its tunnel to this key."""

@@ -177,6 +177,11 @@ class NetworkTable:
             return partners
         return tuple(replace(partner, tunnel=None) for partner in partners)
 
+    def has_tunnel_partner(self, node_id: str) -> bool:
+        """Return whether the node exchanges encrypted probes with another node, for which it needs a handshake."""
+        partner_ids = {partner.node_id for partner in self._ring.partners(node_id)}
+        return bool(self._tunnelled(self._ingress) and partner_ids & self._encrypting)
+
     def changes_since(self, network_id: str, version: int, endpoints: int | None, node_id: str) -> list[bytes]:
         """See NetworkLog.changes_since."""
         return self._networks[network_id].changes_since(network_id, version, endpoints, node_id)

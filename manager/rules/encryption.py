@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from core.errors import FailedPrecondition
 from core.model import Network, NetworkSpec, Node, StoreObject, Task
 from core.model.tunnels import WIREGUARD, ConversionStage
 from core.settings.network_options import ENCRYPTED, is_encrypted
@@ -20,6 +21,12 @@ def encryption_problem(node: Node) -> str:
         return "the node has not connected yet"
     problem = node.description.encryption_problem or "; ".join(node.description.network_problems)
     return problem or "it has not reported that it supports encrypted networks"
+
+
+def check_encryption(view: View, problem: str) -> None:
+    """Raise FailedPrecondition if the cluster encrypts its networks, and a joining node has a `problem` with that."""
+    if problem and view.cluster is not None and view.cluster.spec.encrypt_networks:
+        raise FailedPrecondition(f"this node cannot join, because the cluster encrypts its networks: {problem}")
 
 
 def with_default_encryption(view: View, spec: NetworkSpec) -> NetworkSpec:

@@ -1,6 +1,8 @@
 """The names of nodes, and whether nodes can run tasks."""
 
 from core.model import Availability, Node, NodeState, Silence
+from core.model.network import PROBES
+from core.model.tunnels import PORT, WIREGUARD
 from core.timing import LONGEST_NODE_WAIT, NODE_GRACE_PERIOD
 from manager.rules.cluster_time import time_of_cluster
 from manager.state.store import Event, EventKind, View
@@ -9,6 +11,7 @@ KEPT_RETURNS = 3
 """The length of `Node.returned_at`. With so many returns in an hour, a node counts as often silent."""
 OTHER_VERSION = "it runs another version of pyswarm than the leader"
 """The message of a node that has returned with such a version after it was lost, and so stays down."""
+NO_HANDSHAKE = f"it gets no task until it completes a handshake with another node, through UDP port {PORT}"
 
 
 def hostname_of(node: Node) -> str:
@@ -78,9 +81,16 @@ def _length_of(view: View, silence: Silence) -> int:
     return NODE_GRACE_PERIOD if period is None else period
 
 
+def awaits_handshake(node: Node) -> bool:
+    """Return whether the node is new, and has yet to show that its tunnel works. Without probes, it has no peers."""
+    if not node.needs_first_handshake or node.description is None:
+        return False
+    return {WIREGUARD, PROBES} <= set(node.description.network_features)
+
+
 def is_usable(node: Node | None) -> bool:
     """Return whether the node accepts new tasks."""
-    if node is None or is_outdated(node):
+    if node is None or is_outdated(node) or awaits_handshake(node):
         return False
     return node.status.state is NodeState.READY and node.spec.availability is Availability.ACTIVE
 
@@ -98,6 +108,7 @@ def node_changed(event: Event) -> bool:
         or node.status.silence is not old.status.silence
         or node.status.probation_end != old.status.probation_end
         or node.other_version_since != old.other_version_since
+        or node.needs_first_handshake != old.needs_first_handshake
     )
 
 

@@ -13,7 +13,7 @@ from manager.finding import Remedy
 from manager.rules.constraints import Constraint, is_engine_label, is_label, label_name, matches, value_of
 from manager.rules.encryption import encryption_problem
 from manager.rules.ingress_network import NO_OVERLAY
-from manager.rules.nodes import OTHER_VERSION, is_outdated, remedy_while_down
+from manager.rules.nodes import NO_HANDSHAKE, OTHER_VERSION, awaits_handshake, is_outdated, remedy_while_down
 from manager.rules.platforms import platform_text
 from manager.scheduler import unknown_keys
 from manager.scheduler.node_info import NodeInfo
@@ -38,6 +38,8 @@ def on_readiness(wanted: Requirements, node: NodeInfo) -> Iterator[Reason]:
         yield f"is {state.name.lower()}{f' ({message})' if message else ''}: {remedy}"
     elif is_outdated(node.node):
         yield Remedy(OTHER_VERSION, "pyswarm node upgrade")
+    elif awaits_handshake(node.node):
+        yield NO_HANDSHAKE
     elif node.suspect:
         yield "its connection broke a moment ago: wait until the node reconnects or is marked as down"
     if availability is not Availability.ACTIVE:

@@ -12,7 +12,7 @@ from identity.root import check_root, create_root
 from manager.ca.cluster import rotate_tokens, with_unlock_key
 from manager.ca.rotation import begin_rotation, signing
 from manager.dispatcher.info import time_on_former_period
-from manager.networks.conversion import with_conversion
+from manager.networks.conversion import with_choice
 from manager.state.store import Transaction, View
 from manager.storage.volumes.runs import why_no_target
 
@@ -50,14 +50,13 @@ def update_cluster(tx: Transaction, version: int, spec: ClusterSpec, rotations: 
     """Replace the cluster's spec, and the tokens and keys that `rotations` selects.
 
     Raise OutOfSequence if `version` is outdated, and InvalidArgument if the new root certificate is unusable. Raise
-    FailedPrecondition if the current root certificate has expired, if the backup target does not exist, or if
-    `spec` asks for encrypted networks and a node cannot have them.
+    FailedPrecondition if the current root certificate has expired, or if the backup target does not exist. Also raise
+    the errors of `with_choice`.
     """
     cluster = read_cluster(tx)
     if cluster.meta.version != version:
         raise OutOfSequence
-    if spec.encrypt_networks and not cluster.spec.encrypt_networks:
-        cluster = with_conversion(tx, cluster)
+    cluster = with_choice(tx, cluster, spec.encrypt_networks)
     spec = _merged_spec(tx, spec, cluster.spec)
     forced = spec.force_rotate != cluster.spec.force_rotate
     if spec.heartbeat_period < cluster.spec.heartbeat_period:

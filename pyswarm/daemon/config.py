@@ -41,7 +41,7 @@ class DaemonConfig:
     socket_group: str = ""
     """The group whose members may use the socket. If it is empty, only root may."""
     userspace_wireguard: bool = False
-    """Whether the program wireguard-go encrypts networks instead of the kernel."""
+    """Whether the program wireguard-go encrypts networks even if the kernel could."""
     executor: str = "docker"
     """What runs the tasks: one of `EXECUTORS`."""
     cgroup_parent: str = DEFAULT_CGROUP_PARENT

@@ -192,36 +192,31 @@ def test_daemon_relay_and_router_outlive_a_task_that_takes_all_memory(machines, 
 
 
 @spoils_fixtures
-def test_converted_cluster_survives_reboots_and_a_power_cut(machines, reader, shop) -> None:
-    conversion_keeps_a_download_going_and_then_hides_it(machines, reader)
+def test_encrypted_cluster_survives_reboots_and_a_power_cut(machines, reader, shop) -> None:
+    assert is_download_readable(machines, reader, "open", "--opt encrypted=false")
+    assert not is_download_readable(machines, reader, "usual", "")
+    assert reader.do("pyswarm node inspect --format '{{.Tunnel.Implementation}}' m1 w1 w2").split() == 3 * ["kernel"]
+    for node in ADDRESSES:
+        reader.repeat(f"curl -fs -m 60 http://{ADDRESSES[node]}:8080")
     for node in ("w1", NATIVE):
         check_undisturbed(machines, node)
     node_upgrade_reboots_each_machine(machines, reader)
     row_survives_a_power_cut_of_the_databases_machine(machines, reader)
 
 
-def conversion_keeps_a_download_going_and_then_hides_it(machines, reader) -> None:
+def is_download_readable(machines, reader, network: str, flags: str) -> bool:
+    """Create a network with `flags`, and capture a connection between two of its containers."""
     text = secrets.token_hex()
     serve = f"busybox nc -ll -p 80 -e sh -c 'while :; do yes {text} | head -c 20000; sleep 1; done'"
-    reader.do("pyswarm network create converted")
+    reader.do(f"pyswarm network create {flags} {network}")
     with (
-        service(reader, "server", NATIVE, f"--network converted {serve}"),
-        service(reader, "client", "w1", "--network converted busybox sh -c 'sleep 1d | nc server 80 > /received'"),
+        service(reader, "server", NATIVE, f"--network {network} {serve}"),
+        service(reader, "client", "w1", f"--network {network} busybox sh -c 'sleep 1d | nc server 80 > /received'"),
     ):
-
-        def is_readable() -> bool:
-            """Capture further blocks of the one connection."""
-            size = int(reader.do("pyswarm exec client stat -c %s /received"))
-            with machines.captured() as capture:
-                reader.repeat(f"test $(pyswarm exec client stat -c %s /received) -gt {size + 200_000}")
-            return bool(capture.count(text.encode()))
-
-        assert is_readable()
-        assert "The networks are encrypted" in reader.do("pyswarm update --encrypt-networks")
-        assert not is_readable()
-    assert reader.do("pyswarm node inspect --format '{{.Tunnel.Implementation}}' m1 w1 w2").split() == 3 * ["kernel"]
-    for node in ADDRESSES:
-        reader.repeat(f"curl -fs -m 60 http://{ADDRESSES[node]}:8080")
+        size = int(reader.do("pyswarm exec client stat -c %s /received"))
+        with machines.captured() as capture:
+            reader.repeat(f"test $(pyswarm exec client stat -c %s /received) -gt {size + 200_000}")
+        return bool(capture.count(text.encode()))
 
 
 def node_upgrade_reboots_each_machine(machines, reader) -> None:

@@ -9,6 +9,7 @@ import random
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
+from itertools import cycle
 
 from core.errors import PyswarmError
 from core.linux.host_changes import HostChanges, Part
@@ -38,7 +39,7 @@ from worker.network.probe import PUBLISHED_PORTS
 from worker.network.setup import HostSetup, OnIngress, remove_all
 from worker.network.state import KnownNetwork, merged
 from worker.network.storage import load, save
-from worker.network.tunnel.device import HANDSHAKE_DELAY
+from worker.network.tunnel.device import HANDSHAKE_DELAY, RESPONSE_DELAY
 from worker.network.tunnel.encryption import Encryption
 from worker.network.unsupported import UnsupportedNetworks
 from worker.task_errors import TaskError, TemporaryError
@@ -172,10 +173,10 @@ class NodeNetworks:
     async def watch_tunnel(self) -> None:
         """Begin rotations, check the handshakes, and report the results until cancelled."""
         encryption = self._encryption
-        while True:
+        for awaits_responses in cycle((False, True)):  # a new node gets no task until it has reported a handshake
             await self._tunnel_changed.wait()
             # With a fixed delay, two new peers would begin their handshakes together, and both would fail.
-            await asyncio.sleep(HANDSHAKE_DELAY * random.uniform(1, 2))
+            await asyncio.sleep(RESPONSE_DELAY if awaits_responses else HANDSHAKE_DELAY * random.uniform(1, 2))
             try:
                 if encryption.keys.is_outdated:
                     await asyncio.to_thread(encryption.begin_rotation)

@@ -13,7 +13,6 @@ from click.core import ParameterSource
 from core.errors import AlreadyExists, InvalidArgument
 from core.model.tunnels import ENCRYPT_COMMAND
 from core.units import format_duration
-from pyswarm.cli.cluster.encryption import wants_encryption
 from pyswarm.cli.cluster.options import (
     advertise_option,
     availability_option,
@@ -30,10 +29,9 @@ from pyswarm.cli.parsing.options import PERIOD, Choice
 from pyswarm.client.connection import Client
 from pyswarm.client.contexts import Context, Contexts, checked_name
 from pyswarm.client.hosts.install import package_for, read_package
-from pyswarm.client.hosts.membership import NewNode
+from pyswarm.client.hosts.membership import NewNode, network_flags
 from pyswarm.client.hosts.shell import root_shell
 from pyswarm.client.ssh.address import SshAddress, parse_address
-from pyswarm.common import api
 
 _report = partial(print_text, err=True)
 
@@ -44,7 +42,9 @@ def init_through_ssh(ctx: click.Context, host: str, package: Path | None, name: 
     name = name_of_context(ctx, address, name)
     with ExitStack() as logins:
         (node,) = log_in(logins, [address], [package] if package else [], ctx.params["executor"])
-        is_new = node.init(partial(_init_flags, ctx), ctx.params["data_path_port"], ctx.params["force_new_cluster"])
+        flags = _given_flags(ctx, but=("ssh", "package", "context_name"))
+        checked = network_flags(ctx.params["encrypt_networks"] is not False, ctx.params["data_path_port"])
+        is_new = node.init(flags, checked, ctx.params["force_new_cluster"])
         if is_new and ctx.params["autolock"]:
             print_text(node.unlock_key_text())
         if not is_new and ctx.params["encrypt_networks"]:
@@ -52,11 +52,6 @@ def init_through_ssh(ctx: click.Context, host: str, package: Path | None, name: 
         node.let_user_open_socket()
     use_host(ctx, name, address, is_new)
     click.echo("To add hosts, run `pyswarm node add root@HOST`.")
-
-
-def _init_flags(ctx: click.Context, swarm: api.SwarmInfo) -> list[str]:
-    flags = _given_flags(ctx, but=("ssh", "package", "context_name", "encrypt_networks"))
-    return [*flags, "--encrypt-networks"] if wants_encryption(ctx, lambda: swarm) else flags
 
 
 def use_host(ctx: click.Context, name: str, address: SshAddress, is_new: bool) -> None:
@@ -141,7 +136,7 @@ def _given_flags(ctx: click.Context, but: Collection[str]) -> list[str]:
             continue
         value, flag = ctx.params[name], option.opts[0]
         if isinstance(value, bool):
-            flags += [flag] if value else []
+            flags += [flag] if value else option.secondary_opts
         elif option.multiple:
             flags += [f"{flag}={','.join(items)}" for items in value]
         else:

@@ -17,7 +17,7 @@ from core.errors import PyswarmError
 from core.executors import executor_of
 from core.model import tunnels
 from core.ports import JOINING_OFFSET, RELAY_PORT
-from pyswarm.cli.cluster.encryption import convert_networks, wants_encryption
+from pyswarm.cli.cluster.encryption import choose_encryption, convert_networks
 from pyswarm.cli.cluster.options import (
     advertise_option,
     availability_option,
@@ -47,14 +47,14 @@ from pyswarm.client.inputs.fields import comma_separated
 from pyswarm.client.inputs.files import read_line
 from pyswarm.client.lookups import manager_address
 from pyswarm.common import api
-from pyswarm.common.json_objects import omit_zero
+from pyswarm.common.json_objects import omit_none
 
 STDIN = "-"
 _PROGRESS_INTERVAL = 2.0
 """Seconds between two updates of a join's progress."""
 _ENCRYPTS = (
     "Encrypt the packets between nodes in all networks, also in the ingress network, unless a network has the option "
-    "encrypted=false. Traffic from clients and to the outside is not covered. Nodes need WireGuard, and UDP port 7948."
+    "encrypted=false. Traffic from clients and to the outside is not covered. Nodes need UDP port 7948."
 )
 
 swarm = Group(
@@ -94,7 +94,7 @@ def _parse_pools(text: str) -> list[str]:
     "--data-path-port",
     type=COUNT,
     default="0",
-    help="The UDP port for the packets of overlay networks, from 1024 to 49151 (default 4789; 4799 if "
+    help="The UDP port for the packets of plain networks, from 1024 to 49151 (default 4789; 4799 if "
     "Docker Swarm has that port).",
 )
 @click.option(
@@ -122,7 +122,7 @@ def _parse_pools(text: str) -> list[str]:
 @click.option(
     "--encrypt-networks/--no-encrypt-networks",
     default=None,
-    help=f"{_ENCRYPTS} Without this flag, `init` on a public address asks at a terminal.",
+    help=f"{_ENCRYPTS} This is the default.",
 )
 @setting_options
 @click.pass_context
@@ -155,9 +155,8 @@ def init(
     keep_listen_addr = force_new_cluster and ctx.get_parameter_source("listen_addr") is ParameterSource.DEFAULT
     client: Client = ctx.obj
     ensure_daemon(client, executor)
-    encrypt_networks = wants_encryption(ctx, lambda: client.get("/info")["Swarm"])
     if not client.is_remote:
-        warn_about_machine(client, data_path_port)
+        warn_about_machine(client, data_path_port, encrypts=encrypt_networks is not False)
     node_id = client.post(
         "/swarm/init",
         {
@@ -170,7 +169,7 @@ def init(
             "Availability": availability,
             "ForceNewCluster": force_new_cluster,
             "AutoLockManagers": autolock,
-            "Spec": with_settings({"Labels": {}, **omit_zero(EncryptNetworks=encrypt_networks)}, settings),
+            "Spec": with_settings({"Labels": {}, **omit_none(EncryptNetworks=encrypt_networks)}, settings),
         },
     )
     click.echo(f"Swarm initialized: current node ({node_id}) is now a manager.\n")
@@ -236,7 +235,7 @@ def _print_next_steps(client: Client) -> None:
     text = "\nDocker Swarm keeps running on this machine, and the `docker` command still talks to it.\n"
     if cluster := info["Swarm"].get("Cluster"):
         port = int(manager_address(client).rpartition(":")[2])
-        udp = f"{cluster['DataPathPort']}{f' and {tunnels.PORT}' if cluster['Spec'].get('EncryptNetworks') else ''}"
+        udp = tunnels.PORT if cluster["Spec"].get("EncryptNetworks") else cluster["DataPathPort"]
         text += (
             f"In firewalls between the nodes, open TCP {port} and {port + JOINING_OFFSET} on managers, and TCP "
             f"{RELAY_PORT} and UDP {udp} on all nodes.\n"
@@ -309,22 +308,24 @@ def leave(client: Client, force: bool) -> None:
     help="Require the unlock key after a manager's restart (true or false).",
 )
 @click.option(
-    "--encrypt-networks",
-    is_flag=True,
-    help=f"{_ENCRYPTS} Existing networks keep their addresses and connections. This cannot be undone.",
+    "--encrypt-networks/--no-encrypt-networks",
+    default=None,
+    help=f"{_ENCRYPTS} Existing networks keep their addresses and connections. This cannot be undone. A cluster of an "
+    "earlier version does it by itself, unless you decline.",
 )
-@click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation of --encrypt-networks.")
+@click.option("-y", "--yes", is_flag=True, hidden=True, expose_value=False)
 @setting_options
 @click.pass_context
-def update(
-    ctx: click.Context, /, autolock: bool | None, encrypt_networks: bool, yes: bool, **settings: FlagValue
-) -> None:
+def update(ctx: click.Context, /, autolock: bool | None, encrypt_networks: bool | None, **settings: FlagValue) -> None:
     client: Client = ctx.obj
     if encrypt_networks:
-        convert_networks(client, is_confirmed=yes)
+        convert_networks(client)
+    elif encrypt_networks is False:
+        choose_encryption(client, encrypts=False)
+        click.echo("The networks stay plain.")
     if autolock is not None or any(value is not None for value in settings.values()):
         _update_settings(client, autolock, settings)
-    elif not encrypt_networks:
+    elif encrypt_networks is None:
         click.echo(ctx.get_help())
 
 

@@ -38,14 +38,14 @@ _FINDINGS = Listing(
 @click.option(
     "--data-path-port",
     type=IntRange(1024, 49151),
-    help="The cluster's UDP port for the packets of overlay networks (default: that of this node's cluster, or else "
+    help="The cluster's UDP port for the packets of plain networks (default: that of this node's cluster, or else "
     "the one that `init` would choose).",
 )
 @click.option(
-    "--encrypt-networks",
-    is_flag=True,
+    "--encrypt-networks/--no-encrypt-networks",
+    default=None,
     help="Require what encrypted networks need: WireGuard, and its UDP port 7948 instead of the data path port "
-    "(default on a manager of an encrypted cluster).",
+    "(default: as in this node's cluster, or else unless --data-path-port is given).",
 )
 @format_option
 @click.pass_obj
@@ -56,7 +56,7 @@ def check(
     executor: str | None,
     engine: str,
     data_path_port: int | None,
-    encrypt_networks: bool,
+    encrypt_networks: bool | None,
     template: str,
 ) -> int:
     """Return the exit code: 1 if a finding is an error, else 0."""
@@ -69,7 +69,9 @@ def check(
         raise FailedPrecondition("only root can see the firewall and the processes that use ports: run this as root")
     daemon, failure = _daemon_info(client, state_dir)
     membership = daemon["Swarm"] if daemon else {}
-    encrypts = encrypt_networks or membership.get("Cluster", {}).get("Spec", {}).get("EncryptNetworks", False)
+    encrypts = encrypt_networks
+    if encrypts is None:
+        encrypts = membership["DataPath"].get("IsEncrypted", False) if "DataPath" in membership else not data_path_port
     present = executor_of(daemon) if daemon else stored_executor(state_dir)
     executor = executor or present
     url = engine if executor == DOCKER else None
@@ -135,24 +137,25 @@ async def _findings(
     return found
 
 
-def warn_about_machine(client: Client, data_path_port: int = 0) -> None:
+def warn_about_machine(client: Client, data_path_port: int = 0, encrypts: bool = True) -> None:
     """Warn the user about problems of this machine, before it enters a cluster.
 
     Do nothing if the machine is in a cluster already, or if this process is not root.
 
-    `data_path_port` is the UDP port for packets between nodes, 0 for the default port.
+    `data_path_port` is the UDP port of plain networks, 0 for the default port.
     """
     if os.geteuid() != 0:
         return
     from pyswarm.daemon.node.state import DEFAULT_STATE_DIR
-    from pyswarm.tools.check.findings import RELAY, Port, Status
+    from pyswarm.tools.check.findings import RELAY, TUNNEL, Port, Status
     from pyswarm.tools.check.machine import quick_findings
 
     with suppress(PyswarmError, OSError):  # `init` and `join` also work without the warnings
         engine = client.get("/info")
         if engine["Swarm"]["LocalNodeState"] != "inactive":
             return
-        ports = (RELAY, Port("UDP", data_path_port or engine["Swarm"].get("DataPathPort", DATA_PATH_PORT)))
+        plain = Port("UDP", data_path_port or engine["Swarm"].get("DataPathPort", DATA_PATH_PORT))
+        ports = (RELAY, TUNNEL if encrypts else plain)
         info = engine if engine.get("ID") else {}
         for finding in quick_findings(info if executor_of(engine) == DOCKER else None, DEFAULT_STATE_DIR, ports):
             if finding.status is not Status.OK:

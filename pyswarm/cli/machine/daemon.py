@@ -98,7 +98,7 @@ def _checked_cgroup(context: click.Context, parameter: click.Parameter, path: st
     "--userspace-wireguard",
     is_flag=True,
     envvar=USERSPACE_WIREGUARD,
-    help=f"Encrypt networks with wireguard-go instead of the kernel. Much slower; for tests (${USERSPACE_WIREGUARD}).",
+    help=f"Encrypt networks with wireguard-go, even if the kernel has WireGuard (${USERSPACE_WIREGUARD}).",
 )
 @click.option(
     "--no-memory-eviction",

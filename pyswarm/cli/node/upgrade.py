@@ -12,7 +12,9 @@ import click
 
 from core.clock import SECOND
 from core.errors import FailedPrecondition, PyswarmError
+from core.model.tunnels import DECLINING_LABEL
 from core.versions import FORMER_AVAILABILITY, FORMER_HEARTBEAT, order_of
+from pyswarm.cli.cluster.encryption import convert_networks
 from pyswarm.cli.cluster.options import packages_option
 from pyswarm.cli.node.health import complete_services, unlock_key_of, wait_for_services, why_not_registered
 from pyswarm.cli.node.logins import Logins, hostname
@@ -20,7 +22,7 @@ from pyswarm.cli.node.reboot import Reboots, confirm_reboots, reboot_order
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import DURATION
-from pyswarm.client.connection import Client
+from pyswarm.client.connection import Client, path_to
 from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.client.hosts.install import check_upgradable, package_for, read_package
 from pyswarm.client.hosts.node_host import NodeHost
@@ -55,6 +57,9 @@ _HOW_TO_NAME = (
     help="The least time between a drain and its reboot, in which a load balancer notices the drain. "
     "Only for several nodes with routes (default 1m).",
 )
+@click.option(
+    "--no-encrypt-networks", is_flag=True, help="Keep plain networks. Otherwise the upgrade ends by encrypting them."
+)
 @packages_option
 @click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation before reboots.")
 @click.pass_context
@@ -64,6 +69,7 @@ def upgrade(
     hosts: tuple[str, ...],
     reboot: bool,
     reboot_delay: int,
+    no_encrypt_networks: bool,
     packages: tuple[Path, ...],
     yes: bool,
 ) -> None:
@@ -86,11 +92,14 @@ def upgrade(
         if reboot:
             confirm_reboots(client, by_name, yes)
 
+        if no_encrypt_networks:
+            _decline_encryption(client, by_name[0]["ID"])
         _install(targets, version)
         client = _restart(targets, version, logins)
 
         reboots = Reboots(ctx, client, version, reboot_delay / SECOND)
         _finish_reboots(targets, reboots, reboots_all=reboot)
+        _finish_encryption(logins.working_manager(), version)
     print_text(f"{'These' if len(chosen) < len(nodes) else 'All'} nodes run pyswarm {version}.")
     if left_out := _left_outdated(nodes, chosen, version):
         print_text(f"Still to upgrade: {', '.join(left_out)}. While such a node is up, most deployments wait for it.")
@@ -211,6 +220,29 @@ def _finish_reboots(targets: Sequence[_Target], reboots: Reboots, reboots_all: b
                 reboots.reboot(target.node, target.host, target.report)
             elif FORMER_AVAILABILITY in (target.node["Spec"].get("Labels") or {}):
                 reboots.reactivate(target.node["ID"], complete_services(reboots.client), target.report)
+
+
+def _decline_encryption(client: Client, node_id: str) -> None:
+    """Give the node the label that keeps the networks plain. Raises FailedPrecondition if they are encrypted."""
+    encrypts = client.get("/swarm")["Spec"].get("EncryptNetworks")
+    if encrypts:
+        raise FailedPrecondition("the networks are encrypted, which cannot be undone: leave out --no-encrypt-networks")
+    node = client.get(path_to("/nodes", node_id))
+    labels = node["Spec"].get("Labels") or {}
+    if encrypts is None and DECLINING_LABEL not in labels:
+        node["Spec"]["Labels"] = {**labels, DECLINING_LABEL: "true"}
+        client.post(path_to("/nodes", node_id, "update"), node["Spec"], {"version": node["Version"]["Index"]})
+
+
+def _finish_encryption(client: Client, version: str) -> None:
+    """Follow the conversion of the networks, if it is due and all nodes can begin it. Raises PyswarmError."""
+    nodes = client.get("/nodes")
+    is_declined = any(DECLINING_LABEL in (node["Spec"].get("Labels") or {}) for node in nodes)
+    is_complete = not _left_outdated(nodes, (), version) and all(node["Status"]["State"] == "ready" for node in nodes)
+    swarm = client.get("/swarm")
+    is_unfinished = "EncryptNetworks" not in swarm["Spec"] or "NetworkConversion" in swarm
+    if is_unfinished and is_complete and not is_declined:
+        convert_networks(client)
 
 
 def _at_the_same_time(step: Callable[[_Target], None], targets: Sequence[_Target]) -> None:

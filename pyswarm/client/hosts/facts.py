@@ -34,6 +34,7 @@ _NEEDED = (
     "rsync",
     "restic",
     "haproxy",
+    "wireguard-go",
 )
 _NATIVE_PROGRAMS = ("conmon", "crun", "runc", "podman", "skopeo", "tini")
 """Each is in the package of its name. runc is for the cgroups that crun refuses, and for no-new-privileges."""

@@ -2,7 +2,7 @@
 
 import json
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from ipaddress import ip_address
 
 from core.errors import FailedPrecondition
@@ -38,14 +38,14 @@ class NewNode:
         self.address = shell.address
         self._show = report
 
-    def init(self, flags: Callable[[api.SwarmInfo], Sequence[str]], data_path_port: int, is_forced: bool) -> bool:
+    def init(self, flags: Sequence[str], check_flags: Sequence[str], is_forced: bool) -> bool:
         """Run `pyswarm init` with `flags`, unless the host is a manager already. Return whether it was run.
 
-        `flags` gets the field Swarm of the host's GET /info. `is_forced` says whether they include --force-new-cluster.
+        `check_flags` are for `pyswarm check`. `is_forced` says whether `flags` include --force-new-cluster.
         """
         facts, swarm = self._survey()
         if swarm is None:
-            self._prepare(facts, data_path_port)
+            self._prepare(facts, *check_flags)
         elif not is_forced and not swarm["ControlAvailable"]:
             raise self._refusal(f"it is a worker of a cluster. {self._how_to_leave}")
         else:
@@ -54,13 +54,12 @@ class NewNode:
                 self._report("is a manager already, so nothing was changed")
                 self._report(f"advertises {swarm.get('NodeAddr')}; `pyswarm reconnect` there changes that")
                 return False
-        given = flags(self._shell.swarm() or {})
         self._report("creating the cluster")
-        command = self._shell.pyswarm("init", *given)
+        command = self._shell.pyswarm("init", *flags)
         try:
             self._shell.output(*command)
         except OperationFailed:
-            if any(flag.startswith("--advertise-addr") for flag in given) or not (own := self.address_to_advertise()):
+            if any(flag.startswith("--advertise-addr") for flag in flags) or not (own := self.address_to_advertise()):
                 raise
             self._shell.output(*command, "--advertise-addr", own)
         swarm = self._shell.swarm() or {}
@@ -74,7 +73,7 @@ class NewNode:
         facts, swarm = self._survey()
         if swarm is not None:
             raise self._refusal(f"it is a node of a cluster. {self._how_to_leave}")
-        self._prepare(facts, 0)
+        self._prepare(facts)
         self._shell.output(
             *self._shell.pyswarm("system", "start-daemon", *(("--executor", self._executor) if self._executor else ()))
         )
@@ -107,8 +106,7 @@ class NewNode:
         manager = manager_address(client)
         networks = client.get("/networks", {"filters": {"scope": {"swarm": True}}})
         encrypts = any(network.get("Ingress") and is_encrypted(network["Options"] or {}) for network in networks)
-        encryption = ("--encrypt-networks",) if encrypts else ()
-        self._prepare(facts, client.get("/swarm").get("DataPathPort", 0), *encryption, manager)
+        self._prepare(facts, *network_flags(encrypts, client.get("/swarm").get("DataPathPort", 0)), manager)
         self._report(f"joining as a {role}")
         token = client.get("/swarm")["JoinTokens"][role.capitalize()]
         self._shell.output(*self._shell.pyswarm("join", "--token", "-", *flags, manager), input=f"{token}\n".encode())
@@ -175,13 +173,12 @@ class NewNode:
             raise self._refusal(f"it is a {node['Spec']['Role']} of this cluster. To change that, run `{change}`.")
         return node
 
-    def _prepare(self, facts: Facts, data_path_port: int, *arguments: str) -> None:
+    def _prepare(self, facts: Facts, *arguments: str) -> None:
         """Install what is missing, and run `pyswarm check` with `arguments`. Raises OperationFailed for an error."""
         install(self._shell, facts, self._package, self._executor, self._report)
         self._report("checking the host")
-        port = ("--data-path-port", str(data_path_port)) if data_path_port else ()
         executor = ("--executor", self._executor) if self._executor else ()
-        done = self._shell.run(*self._shell.pyswarm("check", "--format", "json", *executor, *port, *arguments))
+        done = self._shell.run(*self._shell.pyswarm("check", "--format", "json", *executor, *arguments))
         findings: list[dict[str, str]] = list(map(json.loads, json_lines(done.stdout)))
         for finding in findings:
             if finding["Status"] == "warning":
@@ -199,9 +196,10 @@ class NewNode:
             node = with_retries(lambda: client.get(path_to("/nodes", node_id)), advice)
             is_voting = (node.get("ManagerStatus") or {}).get("Reachability") == "reachable"
             if node["Status"]["State"] == "ready" and (role == "worker" or is_voting):
+                warnings = data_path_warnings(self._shell.swarm)
                 self._report(f"ready as {role} {node['Description']['Hostname']} ({node_id})")
                 self._note_private_address(node["Status"].get("Addr", ""))
-                for warning in data_path_warnings(self._shell.swarm):
+                for warning in warnings:
                     self._report(f"WARNING: {warning}")
                 return
             if time.monotonic() > end:
@@ -227,6 +225,13 @@ class NewNode:
 
     def _refusal(self, reason: str) -> FailedPrecondition:
         return FailedPrecondition(f"cannot use {self.address.host}: {reason}")
+
+
+def network_flags(encrypts: bool, data_path_port: int) -> list[str]:
+    """Return the flags with which `pyswarm check` tests the cluster's UDP port. Port 0 is the default one."""
+    if encrypts:
+        return ["--encrypt-networks"]
+    return ["--no-encrypt-networks", *([f"--data-path-port={data_path_port}"] if data_path_port else [])]
 
 
 def hides_public_address(advertised: str, ssh_client: str) -> bool:

@@ -114,6 +114,7 @@ class Node(Meta):
     PortTakeovers: NotRequired[list[PortTakeover]]
     Clones: NotRequired[list[str]]
     NatAddress: NotRequired[str]
+    AwaitsHandshake: NotRequired[bool]
 
 
 Peer = TypedDict("Peer", {"NodeID": str, "Addr": str})
@@ -122,7 +123,8 @@ Peer = TypedDict("Peer", {"NodeID": str, "Addr": str})
 class DataPath(TypedDict):
     State: str
     Problems: list[str]
-    IsPlainInPublic: NotRequired[bool]
+    IsEncrypted: NotRequired[bool]
+    Error: NotRequired[str]
 
 
 class SwarmInfo(TypedDict, total=False):
@@ -133,7 +135,6 @@ class SwarmInfo(TypedDict, total=False):
     Error: str
     RemoteManagers: list[Peer] | None
     JoinProgress: str
-    Addresses: dict[str, str]
     HasSeveralAddresses: bool
     HasDockerSwarm: bool
     DataPath: DataPath

@@ -26,7 +26,7 @@ from pyswarm.daemon.node.state import Membership, StateDir
 from pyswarm.daemon.node_api import InitRequest
 from worker.executor.backend import Backend
 from worker.network.host_subnets import host_routes, host_subnets
-from worker.network.tunnel.wireguard import encryption_problem
+from worker.network.tunnel.wireguard import find_support
 from worker.task_errors import TaskError, TemporaryError
 
 
@@ -38,8 +38,10 @@ async def create_cluster(config: DaemonConfig, state: StateDir, request: InitReq
     validate_cluster_spec(request.spec)
     if request.spec.backup:
         raise InvalidArgument("a new cluster has no backup target yet: create one, then run `pyswarm update --backup`")
-    if request.spec.encrypt_networks and (problem := encryption_problem(config.userspace_wireguard)):
-        raise FailedPrecondition(f"this node cannot encrypt networks: {problem}")
+    if request.spec.encrypt_networks and (problem := find_support(config.userspace_wireguard).problem):
+        raise FailedPrecondition(
+            f"this node cannot encrypt networks: {problem}. Or use `pyswarm init --no-encrypt-networks`"
+        )
     engine = await engine_info(config.engine)
     request = with_data_path_port(with_listen_port(request, engine), engine)
     membership = Membership(request.advertise_addr, request.listen_addr, data_path=request.data_path_addr)

@@ -18,6 +18,7 @@ from pyswarm.daemon.node.member import Member
 from pyswarm.daemon.node.state import Membership, StateDir
 from pyswarm.daemon.node_api import JoinRequest
 from worker.network.host_subnets import is_engine_bridge
+from worker.network.tunnel.wireguard import find_support
 
 
 async def join_cluster(config: DaemonConfig, state: StateDir, request: JoinRequest) -> Member:
@@ -27,6 +28,7 @@ async def join_cluster(config: DaemonConfig, state: StateDir, request: JoinReque
     request = with_listen_port(request, engine)
     membership = Membership(request.advertise_addr, request.listen_addr, remotes, request.data_path_addr)
     own = _for_the_leader(node_addresses(config, state, membership))
+    own.encryption_problem = find_support(config.userspace_wireguard).problem
     _check_not_of_containers(own.data_path, remotes)
     credentials = await enrollment.join(
         remotes,

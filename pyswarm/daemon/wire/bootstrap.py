@@ -20,12 +20,14 @@ _FIRST_PORT, _LAST_PORT = 1024, 49151
 def read_init(body: object) -> InitRequest:
     fields = Fields(body)
     spec = fields.child("Spec")
-    wanted, root = read_cluster_spec(spec) if spec else (ClusterSpec(), Rotations())
+    wanted, root = read_cluster_spec(spec or Fields({}))
     if root != Rotations():
         raise InvalidArgument(
             "a new cluster creates its own root certificate: change it later with `pyswarm ca --rotate`"
         )
     force_new_cluster, pools = fields.flag("ForceNewCluster"), fields.maybe_texts("DefaultAddrPool")
+    if wanted.encrypt_networks is None:
+        wanted = replace(wanted, encrypt_networks=not force_new_cluster)
     if pools is None:
         # Store the default pools, so that `docker info` shows them. If the request's DefaultAddrPool is an empty
         # list, `docker info` shows no pools.

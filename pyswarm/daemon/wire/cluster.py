@@ -31,11 +31,7 @@ def read_update(body: object, current: ClusterSpec) -> tuple[ClusterSpec, Rotati
     """
     if body in (None, {}):
         return current, Rotations()
-    spec, rotations = read_cluster_spec(Fields(body), current.force_rotate)
-    is_stated = isinstance(body, dict) and "EncryptNetworks" in body
-    if is_stated and current.encrypt_networks and not spec.encrypt_networks:
-        raise InvalidArgument("EncryptNetworks cannot be turned off: give a new network the option encrypted=false")
-    return spec, rotations
+    return read_cluster_spec(Fields(body), current.force_rotate)
 
 
 def read_cluster_spec(fields: Fields, force_rotate: int = 0) -> tuple[ClusterSpec, Rotations]:
@@ -49,7 +45,7 @@ def read_cluster_spec(fields: Fields, force_rotate: int = 0) -> tuple[ClusterSpe
         force_rotate=force_rotate,
         volume_placement=_read_volume_placement(fields),
         image_cache=fields.text("ImageCache"),
-        encrypt_networks=fields.flag("EncryptNetworks"),
+        encrypt_networks=fields.maybe_flag("EncryptNetworks"),
         release_policy=fields.text("ReleasePolicy"),
         release_history=fields.maybe_integer("ReleaseHistory"),
         log_limit=fields.maybe_integer("LogLimit"),
@@ -130,7 +126,7 @@ def show_cluster_spec(spec: ClusterSpec) -> api.ClusterSpec:
         "TaskDefaults": omit_none(LogDriver=show_log_driver(spec.log_driver) if spec.log_driver else None),
         "EncryptionConfig": {"AutoLockManagers": spec.auto_lock},
         **omit_zero(VolumePlacement=spec.volume_placement, ImageCache=spec.image_cache),  # not in Docker's API
-        **omit_zero(EncryptNetworks=spec.encrypt_networks),
+        **omit_none(EncryptNetworks=spec.encrypt_networks),
         **omit_zero(ReleasePolicy=spec.release_policy, ReleaseHistory=spec.release_history, Backup=spec.backup),
         **omit_none(LogLimit=spec.log_limit, BackupCheck=spec.backup_check, NodeGracePeriod=spec.node_grace_period),
     }

@@ -7,6 +7,7 @@ from core.model import ManagerStatus, Node, NodeDescription, NodeSpec
 from core.model.tunnels import USERSPACE, WIREGUARD
 from core.settings.port_handover import Takeover
 from manager.rules.impairments import impairment_text
+from manager.rules.nodes import NO_HANDSHAKE, awaits_handshake
 from manager.rules.pressure import shortages_of
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_none, omit_zero
@@ -62,6 +63,7 @@ def show_node(node: Node, roots: Roots) -> api.Node:
         "Status": {"State": api_name(node.status.state), **omit_zero(Message=_message(node), Addr=node.status.addr)},
         **omit_none(ManagerStatus=_show_manager(node.manager) if node.manager else None, Tunnel=_show_tunnel(node)),
         **omit_zero(PortTakeovers=_show_takeovers(node), Clones=list(node.clones), NatAddress=node.nat_address),
+        **omit_zero(AwaitsHandshake=awaits_handshake(node)),
     }
 
 
@@ -121,6 +123,8 @@ def _message(node: Node) -> str:
         reasons += node.description.daemon_errors
     if impairment := impairment_text(node):
         reasons.append(f"the node {impairment}")
+    if awaits_handshake(node):
+        reasons.append(NO_HANDSHAKE)
     reasons += [error.message for error in node.port_errors]
     reasons += [error.message for error in node.network_errors]
     return "; ".join(dict.fromkeys(reason for reason in reasons if reason))

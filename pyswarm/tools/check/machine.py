@@ -40,7 +40,7 @@ from pyswarm.tools.check.native import native_findings
 from worker.executor.factory import try_engine
 from worker.network import probe
 from worker.network.firewalls import firewalls, published_ports
-from worker.network.tunnel.wireguard import encryption_problem
+from worker.network.tunnel.wireguard import find_support
 
 _SYNCS = 9
 _SYNCED_BYTES = 4096
@@ -81,8 +81,7 @@ def slow_findings(state_dir: Path) -> Iterator[Finding]:
 
 def encryption_findings(is_required: bool) -> Iterator[Finding]:
     """Judge whether this machine can encrypt networks."""
-    userspace = os.environ.get(USERSPACE_WIREGUARD) == "1"
-    problem = encryption_problem(userspace)
+    userspace, problem = find_support(os.environ.get(USERSPACE_WIREGUARD) == "1")
     problems = [f"this machine cannot have encrypted networks: {problem}"] if problem else []
     fine = f"{USERSPACE if userspace else 'the kernel'} can encrypt networks"
     yield from judged("encryption", problems, fine, Status.ERROR if is_required else Status.WARNING)

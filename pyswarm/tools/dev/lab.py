@@ -10,12 +10,14 @@ from dataclasses import dataclass
 from ipaddress import IPv4Network
 from pathlib import Path
 
+from core.model.tunnels import USERSPACE
 from pyswarm.tools.check import apparmor
 from pyswarm.tools.dev import image
 from pyswarm.tools.dev.cgroups import HostCgroup
 from pyswarm.tools.dev.host import Host
 from pyswarm.tools.dev.network import Switch
 from pyswarm.tools.dev.shell import LabError
+from worker.network.tunnel.wireguard import find_support
 
 _SUBNET = IPv4Network("10.213.77.0/24")
 _FIRST_HOST_NUMBER = 11
@@ -61,6 +63,8 @@ def missing_packages(engine: bool = True, native: bool = False) -> list[str]:
     """Return the packages that this machine lacks for hosts with a Docker Engine, for native hosts, or for both."""
     required = _REQUIRED | (_FOR_ENGINE if engine else {}) | (_FOR_NATIVE if native else {})
     missing = {package for tool, package in required.items() if shutil.which(tool) is None}
+    if find_support().is_userspace and shutil.which(USERSPACE) is None:
+        missing.add(USERSPACE)
     return sorted(missing | ({"apparmor"} if apparmor.lacks_parser() else set()))
 
 

@@ -318,7 +318,8 @@ async def test_setting_of_zero_is_refused_instead_of_becoming_the_default(pyswar
 async def test_info_has_dockers_wording_and_order(docker, pyswarm):
     await pyswarm("update", "--dispatcher-heartbeat", "2s", "--cert-expiry", "48h", "--task-history-limit", "3")
     ours, theirs = (await pyswarm("info")).lines, iter((await docker("info")).lines)
-    ours = [line for line in ours if not line.startswith(("Volume Placement: ", "Release "))]  # not in Docker
+    own_settings = ("Volume Placement: ", "Release ", "Encrypt Networks: ")
+    ours = [line for line in ours if not line.startswith(own_settings)]
     assert "Heartbeat Period: 2 seconds" in ours
     assert ours[1:] == [line for line in theirs if line in ours[1:]], "wording or order differs"
     await pyswarm("update", "--dispatcher-heartbeat", "1500ms")

@@ -35,7 +35,7 @@ class ServedNode:
         return await DockerCli(self._socket, self._socket.parent)(*arguments)
 
     async def init(self, *settings: str) -> None:
-        await self.pyswarm("init", *self._addresses, *settings)
+        await self.pyswarm("init", "--no-encrypt-networks", *self._addresses, *settings)
 
     async def token(self, role: str) -> str:
         return (await self.get("/swarm"))["JoinTokens"][role.capitalize()]

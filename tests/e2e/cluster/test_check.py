@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from core.ports import DATA_PATH_PORT
+from core.model.tunnels import PORT
 from pyswarm.daemon.node.state import NODE_FILE
 from tests.support.fakes.fake_engine import FakeEngine
 from tests.support.fakes.fake_node import FakeNode
@@ -25,7 +25,7 @@ pytestmark = pytest.mark.lab
 FIREWALL = "add table inet office; add chain inet office fw { type filter hook forward priority 0; policy drop; }"
 CLOSED = (
     "add table inet closed; add chain inet closed fw { type filter hook input priority 0; }; "
-    "add rule inet closed fw tcp dport 7947 drop; add rule inet closed fw udp dport 4789 drop"
+    "add rule inet closed fw tcp dport 7947 drop; add rule inet closed fw udp dport 7948 drop"
 )
 
 
@@ -77,7 +77,7 @@ async def test_check_finds_problems_on_this_machine_and_on_the_way_to_another_ma
     own.call(run, "nft", FIREWALL)
     own.call(run, "iptables", "-A", "INPUT", "-p", "tcp", "--dport", "2377:7947", "-j", "DROP")
     other.call(run, "nft", CLOSED)
-    with closing(own.call(udp_server, DATA_PATH_PORT)):
+    with closing(own.call(udp_server, PORT)):
         code, found = await check(own, engine, tmp_path, "192.168.55.2")
     assert code == 1
     assert "its daemon does not run" in found["node warning"][0]
@@ -85,11 +85,11 @@ async def test_check_finds_problems_on_this_machine_and_on_the_way_to_another_ma
     assert "table `inet office` drops forwarded packets" in found["firewall error"][0]
     assert "incoming packets to port 7947/tcp" in found["firewall error"][1]
     assert "ports 2377/tcp, 2378/tcp, which a manager needs" in found["firewall warning"][0]
-    assert "uses port UDP 4789" in found["ports error"][0]
+    assert "uses port UDP 7948" in found["ports error"][0]
     assert "MTU of 1400" in found["mtu warning"][0]
     tcp, udp = found["reach error"]
     assert "`ufw allow 7947/tcp`" in tcp
-    assert "`ufw allow 4789/udp`" in udp
+    assert "`ufw allow 7948/udp`" in udp
 
 
 @pytest.mark.parametrize(("runtime", "status"), [("runc", "ok"), ("broken", "error")])

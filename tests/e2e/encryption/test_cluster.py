@@ -1,4 +1,4 @@
-"""A cluster that was created with `--encrypt-networks`. Its nodes use wireguard-go."""
+"""The encryption of a cluster with default settings. Its nodes use wireguard-go."""
 
 import json
 import os
@@ -22,7 +22,7 @@ from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.containers import ECHO, SERVER, Container, Talk, containers
 from tests.support.lab.encrypted_traffic import captured, stream
-from tests.support.lab.encryption import MARKER, userspace_wireguard
+from tests.support.lab.encryption import MARKER
 from tests.support.lab.routes import create_backend, curl, wait_for_status
 from tests.support.waiting import wait_for
 
@@ -52,8 +52,8 @@ STACK = {
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
     """The service `server` has a task on each node, in the network `back`."""
-    with userspace_wireguard(), new_hosts(1, 2) as cluster:
-        cluster.form("--encrypt-networks")
+    with new_hosts(1, 2) as cluster:
+        cluster.form()
         cluster.pyswarm("m1", "network", "create", "--attachable", "--ipv6", "back")
         cluster.pyswarm("m1", "service", "create", *QUICK, "--name=server", "--mode=global", "--network=back", *SERVER)
         cluster.wait_running("server", 3)

@@ -13,10 +13,10 @@ import pytest
 from core.model.tunnels import PORT
 from core.ports import DATA_PATH_PORT
 from tests.support.fixtures import spoils_fixtures
-from tests.support.lab.cluster import PYSWARM, Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster import PLAIN_NETWORKS, PYSWARM, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.containers import ECHO, SERVER, Container, task_containers
 from tests.support.lab.encrypted_traffic import Echoes, address_of, captured, in_container, on_host, stream
-from tests.support.lab.encryption import MARKER, arrives, userspace_wireguard, vxlan_frame
+from tests.support.lab.encryption import MARKER, arrives, vxlan_frame
 from tests.support.system.namespaces import udp_server
 from tests.support.waiting import wait_for
 
@@ -33,8 +33,8 @@ NO_ICMP = "table inet deaf { chain in { type filter hook input priority 0; icmp 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
     """`server` has a task on each node, in the network `back`. `published` has one task, on m2."""
-    with userspace_wireguard(), new_hosts(3, 1, native=["m3", "w1"]) as cluster:
-        cluster.form()
+    with new_hosts(3, 1, native=["m3", "w1"]) as cluster:
+        cluster.form(PLAIN_NETWORKS)
         cluster.pyswarm("m1", "network", "create", "--ipv6", "back")
         cluster.pyswarm("m1", "network", "create", "--opt=encrypted=false", "open")
         cluster.pyswarm("m1", "service", "create", *QUICK, "--name=server", "--mode=global", "--network=back", *SERVER)
@@ -78,14 +78,17 @@ def test_node_with_a_closed_port_is_named_and_nothing_changes(cluster: Cluster, 
     with stream(servers["m1"], servers["w1"]) as datagrams:
         first = datagrams.wait()
         output = cluster.pyswarm("m1", "update", "--encrypt-networks", check=False)
+        blocked = cluster.pyswarm("m1", "explain", "--filter=code=encryption", check=False)
+        cluster.pyswarm("m1", "update", "--no-encrypt-networks")
         wait_for("the tunnels are removed", lambda: not tunnels(cluster))
         assert datagrams.lost(first, datagrams.wait()) == 0
     w1.run("nft", "delete table ip provider")
     print(output)
-    assert "nothing was changed" in output
+    assert "not encrypted yet" in output
+    assert ("ERROR" in blocked, "w1" in blocked, str(PORT) in blocked) == (True, True, True)
     assert set(re.findall(f"do not reach (.*), because .*: open UDP port {PORT}", output)) == {"w1"}
     assert networks(cluster) == before
-    assert "EncryptNetworks" not in cluster.api("m1").get("/swarm")["Spec"]
+    assert cluster.api("m1").get("/swarm")["Spec"]["EncryptNetworks"] is False
     assert accepts_plain(cluster, servers["m1"], servers["m2"])
 
 
@@ -138,7 +141,6 @@ def convert_while_the_leader_is_lost_and_a_node_is_down(cluster: Cluster, server
     assert not [frame for frame in encrypted.to_port(PORT) if frame[20] & 0x20], "the link carries fragments"
     assert not accepts_plain(cluster, client, server)
     assert {name: network["Id"] for name, network in networks(cluster).items()} == before
-    assert "It cannot be undone" in output
     assert "w1 is down" in output
     assert "network open stays plain" in output
 

@@ -14,10 +14,10 @@ from core.model.tunnels import PORT
 from core.ports import DATA_PATH_PORT
 from pyswarm.tools.dev import Host
 from tests.support.fixtures import spoils_fixtures
-from tests.support.lab.cluster import LONG_HEARTBEAT, Cluster, ignoring_errors, new_hosts
+from tests.support.lab.cluster import LONG_HEARTBEAT, PLAIN_NETWORKS, Cluster, ignoring_errors, new_hosts
 from tests.support.lab.containers import SERVER, Container, containers
 from tests.support.lab.encrypted_traffic import address_of, captured, in_container, on_host, stream
-from tests.support.lab.encryption import MARKER, arrives, userspace_wireguard, vxlan_frame
+from tests.support.lab.encryption import MARKER, arrives, vxlan_frame
 from tests.support.lab.links import put_behind_nat
 from tests.support.system.namespaces import udp_client, udp_server
 from tests.support.waiting import wait_for
@@ -32,11 +32,11 @@ IDLE = 300
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
     """The service `server` has a task on each node. w1 has a firewall, and w2 is behind a NAT."""
-    with userspace_wireguard(), new_hosts(1, 2, hardened=["w1"]) as cluster:
+    with new_hosts(1, 2, hardened=["w1"]) as cluster:
         hidden = cluster.host("w2")
         put_behind_nat(hidden)
-        cluster.form(*LONG_HEARTBEAT, hosts=cluster.hosts[:2])
-        cluster.join("w2", "worker", AdvertiseAddr=hidden.address)
+        cluster.form(PLAIN_NETWORKS, *LONG_HEARTBEAT, hosts=cluster.hosts[:2])
+        cluster.join("w2", "worker", detach=True, AdvertiseAddr=hidden.address)
         cluster.wait_ready(3)
         assert not any(namespaces(host) for host in cluster.hosts)
         cluster.pyswarm("m1", "network", "create", "--opt=encrypted", "back")

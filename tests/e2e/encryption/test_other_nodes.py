@@ -1,24 +1,25 @@
 """Nodes that cannot encrypt, in a cluster that has encrypted networks."""
 
 import json
+import shutil
 
 import pytest
 
 from core.model.tunnels import PORT, USERSPACE
 from pyswarm.common.socket_path import DEFAULT_SOCKET
-from tests.support.lab.cluster import SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab.cluster import PLAIN_NETWORKS, SLOW_HEARTBEAT, Cluster, new_hosts
 from tests.support.lab.containers import SERVER, containers
 from tests.support.lab.encrypted_traffic import captured
-from tests.support.lab.encryption import userspace_wireguard
 from tests.support.waiting import wait_for
-from worker.network.tunnel.wireguard import encryption_problem
+from worker.network.tunnel.wireguard import find_support
 
+CLOSED_PORT = f"table ip provider {{ chain shut {{ type filter hook input priority -400; udp dport {PORT} drop; }}; }}"
 NO_KERNEL = "the kernel has no WireGuard"
 pytestmark = [
     pytest.mark.lab,
     pytest.mark.nightly,
     pytest.mark.timeout(1800),
-    pytest.mark.skipif(not encryption_problem(userspace=False), reason="needs a kernel without WireGuard"),
+    pytest.mark.skipif(not find_support().is_userspace, reason="needs a kernel without WireGuard"),
 ]
 
 
@@ -28,18 +29,45 @@ def check(cluster: Cluster, name: str, *flags: str) -> tuple[str, str]:
     return row["Status"], row["Details"]
 
 
+def hide_wireguard(cluster: Cluster, name: str) -> None:
+    cluster.host(name).run("mount", "--bind", "/dev/null", shutil.which(USERSPACE))
+
+
+def test_node_without_wireguard_creates_and_joins_no_encrypted_cluster() -> None:
+    with new_hosts(1, 1) as cluster:
+        hide_wireguard(cluster, "w1")
+        cluster.init("m1")
+        join = ("join", "--token", cluster.token("worker"), cluster.host("m1").address)
+        assert "--no-encrypt-networks" in cluster.pyswarm("w1", "init", check=False)
+        assert NO_KERNEL in cluster.pyswarm("w1", *join, check=False)
+        assert cluster.api("w1").get("/info")["Swarm"]["LocalNodeState"] == "inactive"
+        assert list(cluster.nodes()) == ["m1"]
+
+
+def test_node_with_a_closed_port_fails_to_join_and_gets_no_task_until_the_port_is_open() -> None:
+    with new_hosts(1, 1) as cluster:
+        cluster.init("m1")
+        cluster.pyswarm("m1", "service", "create", "--detach", "--name=all", "--mode=global", "busybox", "sleep", "1d")
+        w1 = cluster.host("w1")
+        w1.run("nft", CLOSED_PORT)
+        joined = w1.run("pyswarm", "join", "--token", cluster.token("worker"), cluster.host("m1").address, check=False)
+        assert (joined.returncode, f"UDP port {PORT}" in joined.stderr.decode()) == (1, True), joined
+        cluster.serve("web", 2, 8080, "m1", "--detach")
+        cluster.wait_running("web", 2)
+        assert {task["NodeID"] for task in cluster.api("m1").get("/tasks")} == {cluster.nodes()["m1"]["ID"]}
+        w1.run("nft", "delete table ip provider")
+        cluster.wait_running("all", 2)
+        cluster.answers(w1, 8080, 2)
+
+
 def test_node_without_wireguard_gets_no_such_task_or_network() -> None:
     with new_hosts(1, 1) as cluster:
-        assert [check(cluster, "w1", *flags)[0] for flags in ((), ("--encrypt-networks",))] == ["warning", "error"]
+        hide_wireguard(cluster, "w1")
+        assert [check(cluster, "w1", *flags)[0] for flags in ((PLAIN_NETWORKS,), ())] == ["warning", "error"]
         assert NO_KERNEL in check(cluster, "w1")[1]
-        cluster.start_daemons("w1")
-        assert NO_KERNEL in cluster.pyswarm("w1", "init", "--encrypt-networks", check=False)
-        assert cluster.api("w1").get("/info")["Swarm"]["LocalNodeState"] == "inactive"
-        with userspace_wireguard():
-            cluster.start_daemons("m1")
-            status, details = check(cluster, "m1", "--encrypt-networks")
-            assert (status, USERSPACE in details) == ("ok", True)
-        cluster.form()
+        status, details = check(cluster, "m1")
+        assert (status, USERSPACE in details) == ("ok", True)
+        cluster.form(PLAIN_NETWORKS)
         cluster.pyswarm("m1", "network", "rm", "ingress", input=b"y\n")
         cluster.pyswarm("m1", "network", "create", "--ingress", "--opt=encrypted", "ingress")
         cluster.pyswarm("m1", "network", "create", "--attachable", "--opt=encrypted", "back")
@@ -68,8 +96,7 @@ def test_closed_port_is_named_and_tasks_leave_a_node_that_loses_wireguard() -> N
     with new_hosts(1, 1) as cluster:
         w1, rule = cluster.host("w1"), ("INPUT", "-p", "udp", "--dport", str(PORT), "-j", "DROP")
         w1.run("iptables", "-I", *rule)
-        with userspace_wireguard():
-            cluster.form(*SLOW_HEARTBEAT)
+        cluster.form(PLAIN_NETWORKS, *SLOW_HEARTBEAT)
         assert not any("Tunnel" in node for node in cluster.nodes().values())
         cluster.pyswarm("m1", "network", "create", "--opt=encrypted", "back")
         flags = ("--detach", "--name=db", "--network=back", "--replicas=2", "--restart-delay=0s")
@@ -88,6 +115,7 @@ def test_closed_port_is_named_and_tasks_leave_a_node_that_loses_wireguard() -> N
 
         with captured(cluster.host("m1")) as capture:
             cluster.stop_daemon("w1")
+            hide_wireguard(cluster, "w1")
             cluster.start_daemons("w1")
             wanted = [cluster.nodes()["m1"]["ID"]] * 2
             wait_for("both tasks run on m1", lambda: [task["NodeID"] for task in cluster.running("db")] == wanted)

@@ -18,7 +18,6 @@ import pytest
 from pyswarm.tools.dev import Host
 from tests.support.guides import DOMAIN, Events, Reader
 from tests.support.lab.cluster import CONFIG, Cluster, new_hosts
-from tests.support.lab.encryption import userspace_wireguard
 from tests.support.lab.images import EXAMPLES, build_images, load_images
 from tests.support.manual import DOCS
 from tests.support.servers.pebble import Pebble, run_pebble
@@ -164,7 +163,7 @@ def reader(tmp_path: Path, guides: tuple[str, ...]) -> Iterator[LabReader]:
     laptop = Laptop(tmp_path)
     disk_size = 8 << 30 if FAILOVER[0] in guides else 0
     workers = 0 if guides == GUIDES[:1] else 1
-    with userspace_wireguard(), new_hosts(3, workers, disk_size=disk_size) as cluster, ExitStack() as stack:
+    with new_hosts(3, workers, disk_size=disk_size) as cluster, ExitStack() as stack:
         load_images(cluster, {host.name: ["postgres"] for host in cluster.hosts})
         cluster.start_daemons(*(host.name for host in cluster.hosts))
         for host in cluster.hosts:

@@ -57,9 +57,10 @@ def test_check_names_swarms_port_and_gives_no_destructive_advice(swarm: Swarm) -
     for host in ("m1", "w1"):
         output = swarm.cluster.pyswarm(host, "check")
         assert "Docker Swarm uses UDP 4789" in output
-        assert "pyswarm uses TCP 2387, TCP 2388, TCP 7947, UDP 4799" in output
+        assert "pyswarm uses TCP 2387, TCP 2388, TCP 7947, UDP 7948" in output
         assert "`pyswarm migrate" in output
         assert "leave" not in output
+    assert "UDP 4799" in swarm.cluster.pyswarm("m1", "check", "--no-encrypt-networks")
     assert "uses UDP 4789 too" in swarm.cluster.pyswarm("m1", "check", "--data-path-port=4789", check=False)
 
 
@@ -73,7 +74,7 @@ def test_cluster_lives_beside_swarm_from_its_creation_to_its_end(swarm: Swarm, t
 def create_and_deploy_without_flags(swarm: Swarm, tmp_path: Path) -> None:
     cluster, tasks = swarm.cluster, swarm.running("shop_web")
     output = cluster.pyswarm("m1", "init")
-    assert "open TCP 2387 and 2388 on managers, and TCP 7947 and UDP 4799 on all nodes" in output
+    assert "open TCP 2387 and 2388 on managers, and TCP 7947 and UDP 7948 on all nodes" in output
     command = next(line for line in output.splitlines() if "pyswarm join --token" in line).split()[1:]
     assert "pyswarm migrate plan" in cluster.pyswarm("w1", *command)
     cluster.wait_ready(2)
@@ -92,7 +93,7 @@ def create_and_deploy_without_flags(swarm: Swarm, tmp_path: Path) -> None:
         container = task["Status"]["ContainerStatus"]["ContainerID"]
         assert swarm.nodes()["w1"]["ID"] in swarm.docker(host, "exec", container, "wget", "-qO-", "api")
     assert_served(swarm, 8080, swarm.nodes()["w1"]["ID"])
-    assert "UDP 4799" in cluster.pyswarm("w1", "check", cluster.host("m1").address)
+    assert "UDP 7948" in cluster.pyswarm("w1", "check", cluster.host("m1").address)
 
 
 def check_that_the_socket_spares_swarms_objects_and_leave(swarm: Swarm) -> None:

@@ -61,7 +61,7 @@ def test_finish_ends_swarm_only_when_nothing_is_left_and_restarts_no_container()
         assert "`docker` now talks to pyswarm" in migrate(cluster, *FINISH)
         assert m1.run("docker", "service", "ls", "--format", "{{.Name}}").stdout.split() == [b"mesh", b"shop_web"]
         assert "Docker Swarm" not in cluster.pyswarm("m1", "info")
-        assert "UDP 4799" in cluster.pyswarm("w1", "check")
+        assert "UDP 7948" in cluster.pyswarm("w1", "check")
         cluster.pyswarm("m1", "service", "update", "--force", "mesh")
         wait_for("new tasks are served", lambda: fetch(cluster.host("w1").address, 8081))
 

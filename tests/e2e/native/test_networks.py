@@ -17,10 +17,10 @@ from core.settings.routes import ROUTER_NAME
 from pyswarm.tools.dev import Host
 from pyswarm.tools.dev.hardened import REAL_SERVERS
 from tests.support.fixtures import spoils_fixtures
-from tests.support.lab.cluster import Cluster, new_hosts
+from tests.support.lab.cluster import PLAIN_NETWORKS, Cluster, new_hosts
 from tests.support.lab.containers import ANSWER, ECHO, SERVER, Container, Talk, python, task_containers
 from tests.support.lab.encrypted_traffic import address_of, captured, in_container, on_host
-from tests.support.lab.encryption import MARKER, userspace_wireguard
+from tests.support.lab.encryption import MARKER
 from tests.support.lab.name_lookups import ASK, SERVE, Question, name_server, replies
 from tests.support.lab.routes import create_backend, wait_for_status
 from tests.support.system.namespaces import ask, ask_again, serve, udp_client
@@ -65,7 +65,7 @@ def from_outside(cluster: Cluster, address: str, port: int, udp: bool = False) -
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
     """`server` has a task on each node, in `back` and `front`. `plain` has one without networks on the native nodes."""
-    with userspace_wireguard(), new_hosts(1, 3, hardened=["w1"], native=["w1", "w3"]) as cluster:
+    with new_hosts(1, 3, hardened=["w1"], native=["w1", "w3"]) as cluster:
         outside = cluster.host("w3")
         setting = f"nameserver {outside.address}\n"
         cluster.host("w1").path(str(REAL_SERVERS)).write_text(setting)
@@ -76,7 +76,7 @@ def cluster() -> Iterator[Cluster]:
         with name_server(outside.command(*python(SERVE, outside.address, QUERIES))):
             start_beside_engine(cluster.host("w2"))
             wait_for("the daemon answers", cluster.api("w2").is_up)
-            cluster.form(hosts=cluster.hosts[:3])
+            cluster.form(PLAIN_NETWORKS, hosts=cluster.hosts[:3])
             for flags in (("--ipv6", "back"), ("front",), ("--internal", "inside")):
                 cluster.pyswarm("m1", "network", "create", *flags)
             ports = (f"8080:{ANSWER}", f"8081:{OWN_PORT}", f"8081:{OWN_PORT}/udp")

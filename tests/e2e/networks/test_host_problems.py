@@ -11,7 +11,7 @@ import pytest
 from core.model import NetworkPeer, NetworkSettings, Subnet
 from core.ports import DATA_PATH_PORT
 from tests.support.fixtures import spoils_fixtures
-from tests.support.lab.cluster import CONFIG, Cluster, ignoring_errors, needs_plain_networks, new_hosts
+from tests.support.lab.cluster import CONFIG, PLAIN_NETWORKS, Cluster, ignoring_errors, new_hosts
 from tests.support.system.namespaces import Hosts, Namespace, run, udp_server
 from tests.support.waiting import wait_for
 from worker.network.host_subnets import host_subnets, overlapping_subnet
@@ -110,7 +110,7 @@ def cluster() -> Iterator[Cluster]:
         program = subprocess.Popen(host.command(sys.executable, "-c", PROGRAM))
         try:
             pool = CONFIG.subnet.supernet(new_prefix=22)
-            hosts.init("m1", "--default-addr-pool", str(pool), "--default-addr-pool-mask-length", "24")
+            hosts.init("m1", PLAIN_NETWORKS, "--default-addr-pool", str(pool), "--default-addr-pool-mask-length", "24")
             yield hosts
         finally:
             program.kill()
@@ -131,7 +131,7 @@ def wait_for_text(cluster: Cluster, command: Sequence[str], text: str) -> None:
     [
         "sysctl -w net.ipv4.conf.all.rp_filter=2",
         "table `inet office` drops forwarded packets",
-        pytest.param("another program uses the UDP port", marks=needs_plain_networks),
+        "another program uses the UDP port",
     ],
 )
 def test_command_shows_a_problem_of_the_host(cluster: Cluster, command: Sequence[str], text: str) -> None:

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.lab.cluster import Cluster, needs_plain_networks, new_hosts
+from tests.support.lab.cluster import PLAIN_NETWORKS, Cluster, new_hosts
 from tests.support.lab.containers import SERVER, containers
 from tests.support.waiting import wait_for
 
@@ -24,7 +24,7 @@ def pair() -> Iterator[Cluster]:
     with new_hosts(managers=1, workers=1) as hosts:
         for name, address in DATA_PATH.items():
             hosts.host(name).run("ip", "address", "add", f"{address}/24", "dev", "eth0")
-        hosts.init("m1", "--data-path-addr", DATA_PATH["m1"])
+        hosts.init("m1", PLAIN_NETWORKS, "--data-path-addr", DATA_PATH["m1"])
         hosts.join("w1", "worker", AdvertiseAddr=hosts.host("w1").address, DataPathAddr=DATA_PATH["w1"])
         hosts.pyswarm("m1", "network", "create", "--ipv6", "back")
         flags = ("--detach", "--mode", "global", "--network", "back")
@@ -52,7 +52,6 @@ def test_containers_reach_each_task_and_the_service(pair: Cluster) -> None:
         assert client.ask(virtual_ip(pair), 20) == servers
 
 
-@needs_plain_networks
 def test_packets_between_nodes_use_the_data_path_addresses(pair: Cluster) -> None:
     for name, other in (("m1", "w1"), ("w1", "m1")):
         entries = pair.host(name).run("bridge", "fdb", "show").stdout.decode()

@@ -10,7 +10,7 @@ from core.ports import DATA_PATH_PORT
 from tests.support.guides import DOMAIN, Reader
 from tests.support.lab.cluster import CONFIG, Cluster, new_hosts
 from tests.support.lab.encrypted_traffic import captured
-from tests.support.lab.encryption import Capture, userspace_wireguard
+from tests.support.lab.encryption import Capture
 from tests.support.lab.images import build_images, load_images
 from tests.support.lab.links import far_away, make_public, public_address, put_behind_nat
 from tests.support.lab.shop import Requests, steady_requests
@@ -28,7 +28,7 @@ MARKERS = (b"Shop version", b"from orders")
 @pytest.fixture
 def cluster() -> Iterator[Cluster]:
     build_images("postgres")
-    with userspace_wireguard(), new_hosts(1, 2) as cluster:
+    with new_hosts(1, 2) as cluster:
         m1, w1, w2 = cluster.hosts
         load_images(cluster, {host.name: ["postgres"] for host in cluster.hosts})
         for host in cluster.hosts:
@@ -52,7 +52,7 @@ def reader(cluster: Cluster, tmp_path: Path) -> Iterator[Reader]:
         reader = Reader(laptop, pebble, [m1.address, w1.address])
         reader.replacements |= {
             "192.168.1.20": w2.address,
-            "--no-encrypt-networks": f"--no-encrypt-networks --advertise-addr {public_address(m1)}",
+            "init --ssh": f"init --advertise-addr {public_address(m1)} --ssh",
             "pyswarm stack deploy": "pyswarm stack deploy --resolve-image never",
         }
         yield reader
@@ -69,20 +69,11 @@ class Visitors:
         self._captures: list[Capture] = []
 
     def begin(self) -> None:
-        """Start the requests, and show that the plain networks reveal them."""
-        assert "pyswarm update --encrypt-networks" in self._reader.run("pyswarm status").stdout.decode()
         for host in self._cluster.hosts[:2]:
             self._requests.append(self.running.enter_context(steady_requests(host.address, host=DOMAIN)))
-        with captured(self._cluster.host("w1")) as capture:
-            self._wait()
-        assert all(map(capture.count, MARKERS))
-
-    def begin_captures(self) -> None:
-        self._wait()
-        assert [requests.failures for requests in self._requests] == [[], []]
         self._captures = [self.running.enter_context(captured(host)) for host in self._cluster.hosts]
         self._wait()
-        assert "not encrypted" not in self._reader.run("pyswarm status").stdout.decode()
+        assert [requests.failures for requests in self._requests] == [[], []]
 
     def end(self) -> None:
         self._wait()
@@ -107,9 +98,8 @@ def test_guide_works_as_written(cluster: Cluster, reader: Reader) -> None:
 
     events = {
         "2. Add the server at home": lambda: reader.follow("first-application", {}, sections=("2.", "3.")),
-        "3. Encrypt the networks": visitors.begin,
-        "4. Keep visitors near": visitors.begin_captures,
-        "6. When the database's server is lost": lose_server,
+        "3. Keep visitors near": visitors.begin,
+        "5. When the database's server is lost": lose_server,
     }
     with visitors.running:
         reader.follow("several-places", events)

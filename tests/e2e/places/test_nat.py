@@ -10,9 +10,8 @@ import pytest
 from core.model.node_addresses import overlay_address
 from core.ports import MANAGER_PORT, RELAY_PORT
 from pyswarm.client.lookups import manager_address
-from tests.support.lab.cluster import HOST_NETWORK, Cluster, accepts, new_hosts
+from tests.support.lab.cluster import HOST_NETWORK, PLAIN_NETWORKS, Cluster, accepts, new_hosts
 from tests.support.lab.encrypted_traffic import on_host
-from tests.support.lab.encryption import userspace_wireguard
 from tests.support.lab.links import put_behind_nat
 from tests.support.lab.stored_images import blob_file, layer_of, push, run_service, runnable
 from tests.support.waiting import wait_for
@@ -24,10 +23,10 @@ CLOSED_RELAY = f"table ip wall {{ chain shut {{ type filter hook input priority 
 
 @pytest.fixture
 def cluster() -> Iterator[Cluster]:
-    with userspace_wireguard(), new_hosts(1, 3, native=["w1", "w3"]) as cluster:
+    with new_hosts(1, 3, native=["w1", "w3"]) as cluster:
         for name in ("w2", "w3"):
             put_behind_nat(cluster.host(name))
-        cluster.form(hosts=cluster.hosts[:1])
+        cluster.form(PLAIN_NETWORKS, hosts=cluster.hosts[:1])
         yield cluster
 
 

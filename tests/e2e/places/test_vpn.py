@@ -9,7 +9,7 @@ import pytest
 
 from core.model.tunnels import USERSPACE
 from pyswarm.tools.dev import Host
-from tests.support.lab.cluster import Cluster, new_hosts
+from tests.support.lab.cluster import PLAIN_NETWORKS, Cluster, new_hosts
 from tests.support.lab.links import put_behind_nat
 from tests.support.lab.stored_images import layer_of, push, runnable
 from tests.support.system.apt import install
@@ -54,7 +54,7 @@ def cluster() -> Iterator[Cluster]:
 
 def test_large_transfers_pass_between_two_homes(cluster: Cluster) -> None:
     cluster.start_daemons(*ADDRESSES)
-    cluster.pyswarm("m1", "init", "--advertise-addr", INTERFACE)
+    cluster.pyswarm("m1", "init", PLAIN_NETWORKS, "--advertise-addr", INTERFACE)
     for name in ("w1", "w2"):
         flags = ("--token", cluster.token("worker"), "--advertise-addr", INTERFACE, f"{ADDRESSES['m1']}:2377")
         assert "WARNING" not in cluster.pyswarm(name, "join", *flags).partition("joined")[2]

@@ -23,7 +23,6 @@ from tests.support.lab.cluster import fetch
 from tests.support.system.debian_machine import build_package
 from tests.support.system.new_machines import laptop, machines
 from tests.support.waiting import wait_for
-from worker.network.tunnel.wireguard import encryption_problem
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 
@@ -49,8 +48,6 @@ def first_screen():
     """Return the README's commands that set up the machines. tests/e2e/examples/test_guides.py runs the others."""
     lines = re.search(r"(?s)```sh\n(.*?)pyswarm router", (PROJECT / "README.md").read_text())[1]
     lines = lines.replace("root@192.0.2.1", "root@m1").replace("root@192.0.2.2", "root@w1")
-    if encryption_problem(userspace=False):  # the machines share this kernel
-        lines = lines.replace(" --encrypt-networks", "")
     return [shlex.split(line, comments=True) for line in lines.splitlines()]
 
 

@@ -5,6 +5,7 @@ import signal
 
 import pytest
 
+from core.model.tunnels import PORT
 from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import fetch
 from tests.support.system.ssh import Laptop
@@ -84,25 +85,17 @@ def test_node_add_and_explain_name_a_udp_port_that_a_firewall_outside_the_hosts_
 
     cluster.pyswarm("w2", "leave")
     cluster.pyswarm("m1", "node", "rm", "--force", "w2")
-    flags = ("--name=shop", "--detach", "--publish=8090:80", "--constraint=node.hostname==m1", "--stop-grace-period=1s")
-    cluster.pyswarm("m1", "service", "create", *flags, "busybox", "sleep", "10000")
     m1, w2 = cluster.host("m1"), cluster.host("w2")
     # pyswarm does not read the rules of this hook, just as it cannot read those of a provider.
-    chain = f"type filter hook prerouting priority -400; ip saddr {m1.address} udp dport 4789 drop;"
+    chain = f"type filter hook prerouting priority -400; udp dport {PORT} drop;"
     w2.run("nft", f"table ip provider {{ chain closed {{ {chain} }}; }}")
     try:
         with laptop.sshd(m1) as manager, laptop.sshd(w2):
-            added = laptop.pyswarm("-H", manager.url, "node", "add", "--advertise-addr", "eth0", "root@w2").stderr
-        incoming = f"packets from m1 ({m1.address}) do not reach UDP port 4789 of w2, so"
-        assert (f"w2: WARNING: {incoming}" in added, "(security group)" in added) == (True, True), added
-        assert incoming in said("w2", "check")
-        outgoing = f"packets from m1 do not reach UDP port 4789 of w2 ({w2.address}), so"
-        wait_for("explain names the port", lambda: outgoing in said("m1", "service", "explain", "shop"))
-        scaled = said("m1", "service", "scale", "shop=1")
-        assert (outgoing in scaled, "converged" in scaled) == (True, False), scaled
-        assert f"ERROR: node m1: {outgoing}" in said("m1", "explain", "--filter", "code=data-path")
-        assert "do not reach" not in said("w1", "info")
+            added = laptop.run("-H", manager.url, "node", "add", "--advertise-addr", "eth0", "root@w2")
+        closed = f"do not reach UDP port {PORT} of"
+        assert (added.exit, closed in added.stderr, "(security group)" in added.stderr) == (1, True, True), added
+        assert closed in said("w2", "check")
+        wait_for("explain names the port", lambda: closed in said("m1", "explain", "--filter", "code=data-path"))
     finally:
         w2.run("nft", "delete table ip provider")
-    wait_for("the warning ends", lambda: "do not reach" not in said("m1", "service", "explain", "shop"))
-    cluster.pyswarm("m1", "service", "rm", "shop")
+    wait_for("the warning ends", lambda: "do not reach" not in said("m1", "explain"), 120)

@@ -109,9 +109,9 @@ def stopped_engine(host: Host) -> Iterator[None]:
 
 @contextmanager
 def losing_large_packets(cluster: Cluster, names: Sequence[str]) -> Iterator[None]:
-    """Drop the VXLAN packets of over 1,400 bytes from and to these hosts."""
+    """Drop the tunnel's packets of over 1,400 bytes from and to these hosts."""
     addresses = ", ".join(cluster.host(name).address for name in names)
-    rules = (f"ip {side} {{ {addresses} }} udp dport 4789 meta length gt 1400 drop;" for side in ("saddr", "daddr"))
+    rules = (f"ip {side} {{ {addresses} }} udp dport 7948 meta length gt 1400 drop;" for side in ("saddr", "daddr"))
     chain = f"type filter hook prerouting priority -400; {' '.join(rules)}"
     with ExitStack() as stack:
         for host in cluster.hosts:
@@ -167,7 +167,7 @@ def test_only_replica_serves_while_its_engine_hangs_and_recovers(nodes: Cluster,
 def test_visitors_avoid_a_node_that_loses_large_packets(shop: Shop, receiver: Receiver) -> None:
     with losing_large_packets(shop.cluster, ["w2"]):
         wait_for_pages(shop, "1 m1", "1 w1")
-        wait_for_message(receiver, "large packets (MTU 1450) are lost between w2 and m1")
+        wait_for_message(receiver, "large packets (MTU 1390) are lost between w2 and m1")
         assert len(findings(shop, "mtu")) == 1
     wait_for_pages(shop, "1 m1", "1 w1", "1 w2")
     wait_for("the finding ends", lambda: not findings(shop, "mtu"))

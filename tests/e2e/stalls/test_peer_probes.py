@@ -107,10 +107,10 @@ def test_cut_link_affects_only_the_clients_of_its_ends(shop: Shop) -> None:
 def test_new_tasks_avoid_a_node_that_reaches_nobody(shop: Shop) -> None:
     cluster = shop.cluster
     m1, w1, w2 = cluster.hosts
-    with dropping([m1, w1], f"ip saddr {w2.address} udp dport 4789"):
+    with dropping([m1, w1], f"ip saddr {w2.address} udp dport 7948"):
         wait_for_servers(w1, "m1", "w1")
         wait_for("w2 is impaired", lambda: "reaches no other node" in str(cluster.nodes()["w2"]["Status"]), 180)
-        direction = "packets from w2 do not reach UDP port 4789 of m1"
+        direction = "packets from w2 do not reach UDP port 7948 of m1"
         wait_for("the direction is named", lambda: direction in "".join(messages(cluster, "data-path")))
         cluster.pyswarm("m1", "service", "create", "-d", "--name=new", "--replicas=4", "busybox", "sleep", "1d")
         assert cluster.nodes()["w2"]["ID"] not in {task["NodeID"] for task in cluster.wait_running("new", 4)}
@@ -121,7 +121,7 @@ def test_new_tasks_avoid_a_node_that_reaches_nobody(shop: Shop) -> None:
 
 def test_heavy_loss_is_a_finding(shop: Shop) -> None:
     m1, w1, w2 = shop.cluster.hosts
-    with dropping([m1, w1], f"ip saddr {w2.address} udp dport 4789 numgen random mod 100 < 40"):
+    with dropping([m1, w1], f"ip saddr {w2.address} udp dport 7948 numgen random mod 100 < 40"):
         wait_for("the loss is reported", lambda: "w2" in "".join(messages(shop.cluster, "packet-loss")), 240)
     wait_for("the finding ends", lambda: not messages(shop.cluster, "packet-loss"), 180)
 

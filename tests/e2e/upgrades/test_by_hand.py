@@ -133,9 +133,21 @@ def test_no_request_fails_and_the_release_succeeds(tmp_path: Path, moment: str, 
         assert len([item for item in log.of("shop_web") if item.version == 2]) == REPLICAS
         assert cluster.pyswarm("m1", "exec", "shop_store", "cat", "/data/starts") == "started\n"
 
-        check_lost_node_returns(cluster, released)
+        assert "w2: it is down" in cluster.pyswarm("m2", "explain", "--filter=code=encryption", check=False)
+        ended = stopped(log, began)
+        with visitors_on(cluster.host(name).address for name in (*MANAGERS, "w1")) as visitors:
+            check_lost_node_returns(cluster, released)
+            wait_for("the networks are encrypted", lambda: is_converted(cluster), 120)
+            visitors.wait_for("2")
+        assert visitors.failures == {}
+        assert stopped(log, began) == ended
         new_admin = Command(cluster.host("m1"))
         assert "No changes" in new_admin.run("stack", "plan", *DEPLOY[2:], stdin=second_file)
+
+
+def is_converted(cluster: Cluster) -> bool:
+    swarm = cluster.api("m2").get("/swarm")
+    return swarm["Spec"].get("EncryptNetworks", False) and "NetworkConversion" not in swarm
 
 
 def has_left(cluster: Cluster, name: str) -> bool:

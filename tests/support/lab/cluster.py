@@ -7,7 +7,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager
 from http.client import HTTPConnection, HTTPException
 from ipaddress import IPv4Network
 from pathlib import Path
@@ -28,7 +28,6 @@ from pyswarm.daemon.node.state import DEFAULT_STATE_DIR
 from pyswarm.tools.dev import Host, Lab, LabConfig, LabError
 from pyswarm.tools.dev.init import ENGINE_SOCKET
 from tests.support.commands.pyswarm_here import pyswarm
-from tests.support.lab.encryption import userspace_wireguard
 from tests.support.servers.engine_api import EngineApi
 from tests.support.waiting import wait_for
 
@@ -39,11 +38,6 @@ NUMBER = int(os.environ.get("PYSWARM_TEST_LAB", "81")) + _WORKER
 CONFIG = LabConfig(
     name=f"pstest{NUMBER}", root=Path(f"/var/lib/pyswarm-test{NUMBER}"), subnet=IPv4Network(f"10.213.{NUMBER}.0/24")
 )
-
-ENCRYPTED = bool(os.environ.get("PYSWARM_TEST_ENCRYPTED"))
-"""Whether all clusters that `Cluster` creates have encrypted networks."""
-needs_plain_networks = pytest.mark.skipif(ENCRYPTED, reason="it concerns the plain packets between nodes")
-_DEFAULT_FLAGS = ("--encrypt-networks",) if ENCRYPTED else ()
 
 _LOG_LINES = 40
 _CALLS = (
@@ -70,6 +64,8 @@ SLOW_HEARTBEAT = ("--dispatcher-heartbeat", "3s")
 """Keeps a busy node ready under a leader of an earlier version, which stops the tasks of a node that is down."""
 LONG_HEARTBEAT = ("--dispatcher-heartbeat", "20s")
 """Keeps a node ready while its daemon restarts, so that its tasks get no replacements."""
+PLAIN_NETWORKS = "--no-encrypt-networks"
+"""For tests of the plain packets between nodes, and for comparisons with Docker Swarm."""
 SWARM_POLICY = ("--release-policy", "swarm", "--release-history", "0")
 """The settings of an upgraded cluster, which deploys like Docker Swarm."""
 SILENCE = 10.0
@@ -125,15 +121,15 @@ class Cluster:
         return subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
     def init(self, name: str = "m1", *arguments: str) -> None:
-        self.pyswarm(name, "init", "--advertise-addr", self.host(name).address, *_DEFAULT_FLAGS, *arguments)
+        self.pyswarm(name, "init", "--advertise-addr", self.host(name).address, *arguments)
 
     def token(self, role: str, manager: str = "m1") -> str:
         token: str = self.api(manager).get("/swarm")["JoinTokens"][role.capitalize()]
         return token
 
-    def join(self, name: str, role: str, manager: str = "m1", **fields: str) -> None:
+    def join(self, name: str, role: str, manager: str = "m1", detach: bool = False, **fields: str) -> None:
         """Join a host to the cluster through the API, because the command takes longer. `fields` are further fields of
-        the request.
+        the request. With `detach`, do not wait for the node's first handshake; `wait_ready` does that.
 
         The node advertises an interface, not an address, so its address may change. A hardened host advertises its
         labelled address.
@@ -142,7 +138,7 @@ class Cluster:
         port = parse_host_port(manager_address(self.api(manager))).port
         remotes, token = [f"{self.host(manager).address}:{port}"], self.token(role, manager)
         request = {"RemoteAddrs": remotes, "JoinToken": token, "AdvertiseAddr": self._advertised(name), **fields}
-        self.api(name).post("/swarm/join", request)
+        self.api(name).post("/swarm/join", request, {"detach": detach})
 
     def _advertised(self, name: str) -> str:
         host = self.host(name)
@@ -170,9 +166,9 @@ class Cluster:
         """Create a cluster of `hosts`, by default of all: m1, m2, ... are managers, and w1, w2, ... are workers."""
         names = [host.name for host in hosts or self.hosts]
         self.start_daemons(*names)
-        self.pyswarm("m1", "init", "--advertise-addr", self._advertised("m1"), *_DEFAULT_FLAGS, *settings)
+        self.pyswarm("m1", "init", "--advertise-addr", self._advertised("m1"), *settings)
         for name in names[1:]:
-            self.join(name, "manager" if name.startswith("m") else "worker")
+            self.join(name, "manager" if name.startswith("m") else "worker", detach=True)
         self.wait_ready(len(names))
 
     def form_from(self, source: Path, *settings: str, hosts: Sequence[Host] = ()) -> None:
@@ -186,7 +182,8 @@ class Cluster:
 
     def wait_ready(self, count: int, manager: str = "m1") -> None:
         def ready() -> bool:
-            return sum(node["Status"]["State"] == "ready" for node in self.nodes(manager).values()) == count
+            found = [node for node in self.nodes(manager).values() if node["Status"]["State"] == "ready"]
+            return len(found) == count and not any(node.get("AwaitsHandshake") for node in found)
 
         wait_for(f"{count} ready nodes", ignoring_errors(ready))
 
@@ -398,8 +395,7 @@ def new_hosts(
         if not on_disk:
             subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=711", "tmpfs", CONFIG.root], check=True)
         lab.up(managers, workers, hardened=hardened, native=native, disk_size=disk_size)
-        with userspace_wireguard() if ENCRYPTED else nullcontext():
-            yield Cluster(lab)
+        yield Cluster(lab)
     except (Exception, pytest.fail.Exception):
         print(daemon_logs(), flush=True)  # the hosts are gone when pytest writes its report
         raise

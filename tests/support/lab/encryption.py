@@ -1,20 +1,14 @@
-"""Support for tests of encrypted networks: wireguard-go on the lab's hosts, captures, and test traffic."""
+"""Support for tests of encrypted networks: captures and test traffic."""
 
-import os
 import socket
 import struct
 import threading
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from itertools import pairwise
 from select import select
-from unittest.mock import patch
 
-from core.model.tunnels import USERSPACE
 from core.ports import DATA_PATH_PORT
-from pyswarm.daemon.config import USERSPACE_WIREGUARD
-from tests.support.system.apt import install
 from tests.support.waiting import wait_for
 from worker.network.peers.frames import ETHERTYPE
 from worker.network.plan import mac_address
@@ -22,14 +16,6 @@ from worker.network.plan import mac_address
 MARKER = b"a secret of the containers"
 _ALL_PROTOCOLS = 3
 _FORCE_BUFFER_SIZE = 33
-
-
-@contextmanager
-def userspace_wireguard() -> Iterator[None]:
-    """Let the daemons that start on the lab's hosts in this block use wireguard-go."""
-    install(USERSPACE, USERSPACE)
-    with patch.dict(os.environ, {USERSPACE_WIREGUARD: "1"}):
-        yield
 
 
 class Capture:

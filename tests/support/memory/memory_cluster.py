@@ -78,7 +78,7 @@ DESCRIPTION = NodeDescription(
     resources=Resources(2 * 10**9, 25_276_502_016),
     engine_version="20.10.24+dfsg1",
     plugins=(Plugin("Log", "awslogs"), Plugin("Log", "fluentd")),
-    network_features=("overlay", "ipv6", "published-ports"),
+    network_features=("overlay", "ipv6", "published-ports", "wireguard"),
 )
 _MESSAGES = {
     TaskState.READY: "ready",

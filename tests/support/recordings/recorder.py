@@ -29,7 +29,7 @@ def record(recording: Recording, folder: Path) -> None:
     try:
         manager.start()
         worker.start()
-        manager.pyswarm("init", *_addresses(manager), f"--cert-expiry={scenario.LIFETIME}")
+        manager.pyswarm("init", "--no-encrypt-networks", *_addresses(manager), f"--cert-expiry={scenario.LIFETIME}")
         _run(scenario.ON_ONE_NODE, manager)
         token = manager.get("/swarm")["JoinTokens"]["Worker"]
         worker.pyswarm("join", *_addresses(worker), "--token=-", manager.addr, stdin=token)

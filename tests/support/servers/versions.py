@@ -126,7 +126,7 @@ class Daemon:
         return done.stdout + done.stderr
 
     def init(self) -> None:
-        self.pyswarm("init", "--advertise-addr", self.addr, "--listen-addr", self.addr)
+        self.pyswarm("init", "--no-encrypt-networks", "--advertise-addr", self.addr, "--listen-addr", self.addr)
 
     def join(self, other: "Daemon", check: bool = True, role: str = "manager") -> str:
         token = other.pyswarm("join-token", "-q", role)

@@ -30,6 +30,7 @@ _FOR_EVERY_NODE = (
     "python3-venv",
     "restic",
     "rsync",
+    "wireguard-go",
 )
 
 

@@ -19,7 +19,7 @@ from typing import Any
 
 import psutil
 
-from pyswarm.daemon.config import TIMEOUT_FACTOR, USERSPACE_WIREGUARD
+from pyswarm.daemon.config import TIMEOUT_FACTOR
 from pyswarm.tools.dev import Host
 from tests.support.commands.docker_cli import Result
 from tests.support.lab.cluster import PYSWARM, accepts, end
@@ -54,7 +54,7 @@ class Server:
         if not (folder / "key").exists():
             new_key(folder / "key")
         path = f"{Path(sys.executable).parent}:/usr/sbin:/usr/bin:/sbin:/bin"
-        for_daemons = [f"{key}={os.environ[key]}" for key in (TIMEOUT_FACTOR, USERSPACE_WIREGUARD) if key in os.environ]
+        for_daemons = [f"{key}={os.environ[key]}" for key in (TIMEOUT_FACTOR,) if key in os.environ]
         variables = " ".join(["SetEnv", f"PATH={path}", *for_daemons])
         lines = [*settings, f"HostKey {folder}/key", variables, *_SERVER_SETTINGS, ""]
         (folder / "config").write_text("\n".join(lines))

@@ -16,9 +16,9 @@ from worker.network.plan import bridge_name, mac_address
 from worker.network.state import KnownNetwork
 from worker.network.tunnel.encryption import Encryption
 from worker.network.tunnel.plan import PeerState
-from worker.network.tunnel.wireguard import KernelWireGuard, UserspaceWireGuard, encryption_problem
+from worker.network.tunnel.wireguard import KernelWireGuard, UserspaceWireGuard, find_support
 
-IS_USERSPACE = bool(encryption_problem(userspace=False))
+IS_USERSPACE = find_support().is_userspace
 SECRET, OTHER, PLAIN = 1, 2, 3
 MEMBERS = {SECRET: (1, 2), OTHER: (1, 3), PLAIN: (1, 2)}
 """The nodes with a container in each network."""

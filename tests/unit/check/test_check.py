@@ -49,7 +49,7 @@ def test_check_for_encrypted_networks_requires_wireguard_and_tries_its_port(monk
         return Reply.OPEN if port == RELAY else Reply.REFUSED
 
     monkeypatch.setattr(machine, "quick_findings", lambda *arguments: [])
-    monkeypatch.setattr(machine, "encryption_problem", lambda userspace: "no module")
+    monkeypatch.setattr(machine, "find_support", lambda userspace: (True, "no module"))
     monkeypatch.setattr(peer, "_reply", reply)
     flags = [
         "--engine",
@@ -58,8 +58,8 @@ def test_check_for_encrypted_networks_requires_wireguard_and_tries_its_port(monk
         str(tmp_path),
         "--format={{.Status}} {{.Details}}",
     ]
-    for extra, status in (([], "warning"), (["--encrypt-networks"], "error")):
+    for extra, status in ((["--no-encrypt-networks"], "warning"), ([], "error")):
         cli.main(["check", *flags, *extra, "127.0.0.1"], "pyswarm", standalone_mode=False)
         output = capsys.readouterr().out
         assert f"{status} this machine cannot have encrypted networks: no module" in output
-        assert ("ok packets reach port UDP 7948" in output) == bool(extra)
+        assert ("ok packets reach port UDP 7948" in output) == (not extra)

@@ -29,7 +29,7 @@ def test_invalid_or_small_subnet_is_refused(monkeypatch, subnet):
 
 @pytest.mark.parametrize(("enabled", "missing"), [("Y\n", ["apparmor"]), ("N\n", [])])
 def test_apparmor_is_required_if_the_kernel_enables_it(tmp_path, monkeypatch, enabled, missing):
-    for tool in ("dockerd", "ip", "nsenter", "unshare", "docker"):
+    for tool in ("dockerd", "ip", "nsenter", "unshare", "docker", "wireguard-go"):
         (tmp_path / tool).touch(mode=0o755)
     (tmp_path / "enabled").write_text(enabled)
     monkeypatch.setenv("PATH", str(tmp_path))

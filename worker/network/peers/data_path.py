@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from core.model.network import DataPathState, NetworkPeer
-from core.model.node_addresses import is_public
 from core.model.status import MTU_REMEDY, NodeReport, ReportCode
 from core.model.tunnels import ENCRYPT_COMMAND, tunnel_remedy
 from core.settings.zones import FAR
@@ -21,8 +20,15 @@ class DataPath:
     blocked: int = 0
     """The number of partners from which or to which packets are lost."""
     problems: tuple[NodeReport, ...] = ()
-    is_plain_in_public: bool = False
-    """Whether the ingress network is plain, and this node or a partner has a public address."""
+    is_encrypted: bool = False
+
+    @property
+    def error(self) -> str:
+        """Why a join fails: the node's tunnel reaches none of its partners. Empty if it reaches one."""
+        closed = [report.message for report in self.problems if report.code == ReportCode.DATA_PATH and not report.ids]
+        if not (self.is_encrypted and closed):
+            return ""
+        return f"the node has joined, but completes no handshake, and gets no task until it does: {'; '.join(closed)}"
 
 
 class OwnEnd(NamedTuple):
@@ -49,8 +55,7 @@ def judge(links: Mapping[NetworkPeer, Link], own: OwnEnd) -> DataPath:
         *_heavy_loss(links, own.hostname),
         *_smaller_mtu(links, own),
     )
-    has_public_path = any(is_public(own.address) or is_public(peer.node_addr) for peer in links)
-    return DataPath(state, len(affected), problems, has_public_path and not own.is_encrypted)
+    return DataPath(state, len(affected), problems, own.is_encrypted)
 
 
 def far_nodes(links: Mapping[NetworkPeer, Link], reported: Mapping[str, int]) -> Mapping[str, int]:

@@ -40,7 +40,7 @@ class Target(NamedTuple):
 
     @property
     def checks_mtu(self) -> bool:
-        return self.partner is not None and not self.is_encrypted
+        return self.partner is not None
 
 
 class Peers:

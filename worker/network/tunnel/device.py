@@ -37,6 +37,8 @@ T = TypeVar("T")
 
 HANDSHAKE_DELAY = 1.0
 """Seconds in which a new peer probably learns about this node. A refused handshake is repeated only after 5 s."""
+RESPONSE_DELAY = 0.2
+"""Seconds in which a peer usually responds to a handshake."""
 CHECK_PERIOD = 10.0
 """Seconds between two checks of the handshakes. A peer that waits longer for its handshake is unreachable."""
 _PORT_TIMEOUT = 2.0
@@ -104,6 +106,10 @@ class TunnelDevice:
         nodes = self._plan.nodes if self._plan is not None else {}
         done = (key for key, state in self._states.items() if state.handshake and key not in self._waiting)
         return {nodes[key] for key in done if key in nodes}
+
+    @property
+    def has_handshake(self) -> bool:
+        return any(state.handshake for state in self._states.values())
 
     @property
     def is_check_due(self) -> bool:

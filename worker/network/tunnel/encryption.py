@@ -10,22 +10,20 @@ from worker.network.state import Networks
 from worker.network.tunnel.device import TunnelDevice
 from worker.network.tunnel.keys import Keys
 from worker.network.tunnel.plan import nodes_to_check, own_tunnel, tunnel_plan
-from worker.network.tunnel.wireguard import KernelWireGuard, UserspaceWireGuard, encryption_problem
+from worker.network.tunnel.wireguard import KernelWireGuard, UserspaceWireGuard, find_support
 
 
 class Encryption:
-    """`certificate` is the node's current one. With `userspace`, wireguard-go replaces the kernel's WireGuard.
+    """`certificate` is the node's current one. With `userspace`, the kernel's WireGuard is not used.
 
     Methods block, and raise OSError or FailedPrecondition.
     """
 
     def __init__(self, node_id: str, key_file: Path, certificate: bytes, userspace: bool = False) -> None:
         self._node_id = node_id
-        self._userspace = userspace
+        self._prefers_userspace = userspace
         self.keys = Keys(key_file, certificate)
-        self.device = TunnelDevice(UserspaceWireGuard() if userspace else KernelWireGuard())
-        self.problem = encryption_problem(userspace)
-        """Why this node cannot encrypt; empty if it can."""
+        self._choose_device()
         self._lock = threading.Lock()
         self._may_exist = True
         """Whether the host may have a tunnel."""
@@ -33,19 +31,32 @@ class Encryption:
         self._error = ""
         """Why the last call of `apply` could not set up the device."""
 
+    def _choose_device(self) -> None:
+        support = find_support(self._prefers_userspace)
+        self._is_userspace = support.is_userspace
+        self.device = TunnelDevice(UserspaceWireGuard() if support.is_userspace else KernelWireGuard())
+        self.problem = support.problem
+        """Why this node cannot encrypt; empty if it can."""
+
     @property
     def features(self) -> tuple[str, ...]:
         if self.problem:
             return ()
-        return (WIREGUARD, USERSPACE) if self._userspace else (WIREGUARD,)
+        return (WIREGUARD, USERSPACE) if self._is_userspace else (WIREGUARD,)
 
     @property
     def report(self) -> TunnelReport | None:
         key = self.keys.current
         if key is None:
             return None
-        unconnected = tuple(sorted(self._to_check - self.device.connected))
-        return TunnelReport(key.public, self.keys.next_public, self.device.unreachable, unconnected, self._error)
+        return TunnelReport(
+            key.public,
+            self.keys.next_public,
+            self.device.unreachable,
+            unconnected=tuple(sorted(self._to_check - self.device.connected)),
+            error=self._error,
+            has_handshake=self.device.has_handshake,
+        )
 
     def restore(self, networks: Networks) -> None:
         """Record the networks from before the daemon's restart."""
@@ -85,7 +96,8 @@ class Encryption:
         """Make the next call of `apply` read the host's state."""
         with self._lock:
             self.device.forget()
-            self.problem = self.problem and encryption_problem(self._userspace)
+            if self.problem:  # WireGuard may have been installed since
+                self._choose_device()
 
     def check_handshakes(self) -> None:
         with self._lock:

@@ -11,7 +11,7 @@ import time
 from collections.abc import Iterable, Iterator, Mapping
 from ipaddress import ip_address
 from pathlib import Path
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from core.errors import FailedPrecondition
 from core.linux import netlink
@@ -40,21 +40,32 @@ class WireGuard(Protocol):
     def peers(self, name: str) -> dict[bytes, PeerState]: ...
 
 
-def encryption_problem(userspace: bool) -> str:
-    """Return why this host cannot encrypt networks, with advice; else an empty string. Create no device."""
-    if userspace:
-        if shutil.which(USERSPACE) is None:
-            return f"--userspace-wireguard needs the program {USERSPACE}: run `apt install {USERSPACE}`"
-        return "" if Path("/dev/net/tun").exists() else f"{USERSPACE} needs /dev/net/tun: run `modprobe tun`"
+class Support(NamedTuple):
+    is_userspace: bool
+    """Whether the host needs wireguard-go."""
+    problem: str = ""
+    """Why it cannot encrypt networks, with advice; empty if it can."""
+
+
+def find_support(prefers_userspace: bool = False) -> Support:
+    """Return how this host encrypts networks: with its kernel if possible. Create no device."""
+    if not prefers_userspace and _has_kernel_module():
+        return Support(is_userspace=False)
+    cause = "the daemon has --userspace-wireguard" if prefers_userspace else "the kernel has no WireGuard"
+    if shutil.which(USERSPACE) is None:
+        return Support(True, f"{cause}, and {USERSPACE} is missing: run `apt install {USERSPACE}`")
+    if not Path("/dev/net/tun").exists():
+        return Support(True, f"{cause}, and {USERSPACE} needs /dev/net/tun: run `modprobe tun`")
+    return Support(is_userspace=True)
+
+
+def _has_kernel_module() -> bool:
     try:
         with netlink.open_socket(netlink.GENERIC) as sock:
             _family(sock)
     except OSError:
-        return (
-            "the kernel has no WireGuard: run `modprobe wireguard`, or install Linux 5.6 or later with its modules; "
-            "for tests, start the daemon with --userspace-wireguard, which is much slower"
-        )
-    return ""
+        return False
+    return True
 
 
 # The numbers are from linux/genetlink.h and linux/wireguard.h.

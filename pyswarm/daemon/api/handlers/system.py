@@ -86,14 +86,14 @@ async def _show_local_swarm(node: NodeApi) -> api.SwarmInfo:
     # Docker has none of the next fields.
     if status.join_progress:
         local["JoinProgress"] = status.join_progress
-    if status.state == "inactive" and (addresses := node.link_addresses()):
-        local["Addresses"] = addresses
-        if len(addresses) > 1:
-            local["HasSeveralAddresses"] = True
+    if status.state == "inactive" and len(node.link_addresses()) > 1:
+        local["HasSeveralAddresses"] = True
     if (probed := status.data_path) is not None:
-        local["DataPath"] = {"State": probed.state.value, "Problems": [item.message for item in probed.problems]}
-        if probed.is_plain_in_public:
-            local["DataPath"]["IsPlainInPublic"] = True
+        local["DataPath"] = {
+            "State": probed.state.value,
+            "Problems": [item.message for item in probed.problems],
+            **omit_zero(IsEncrypted=probed.is_encrypted, Error=probed.error),
+        }
     if not status.is_manager:
         return local
     try:

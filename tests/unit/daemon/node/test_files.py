@@ -34,7 +34,8 @@ def manager(tmp_path: Path, port: int) -> Iterator[Client]:
         try:
             wait_for("the daemon answers", client.is_up)
             addresses = {"ListenAddr": f"127.0.0.1:{port}", "AdvertiseAddr": "127.0.0.1"}
-            client.post("/swarm/init", {**addresses, "Spec": {"Raft": {"SnapshotInterval": 1}}})
+            spec = {"Raft": {"SnapshotInterval": 1}, "EncryptNetworks": False}
+            client.post("/swarm/init", {**addresses, "Spec": spec})
             yield client
         finally:
             daemon.kill()

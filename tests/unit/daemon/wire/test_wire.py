@@ -217,7 +217,8 @@ def test_empty_update_keeps_the_settings_of_the_cluster(body):
 
 
 def test_omitted_force_rotate_keeps_the_root_certificate():
-    assert read_update({"CAConfig": {}}, ClusterSpec(force_rotate=3)) == (ClusterSpec(force_rotate=3), Rotations())
+    current = ClusterSpec(force_rotate=3, encrypt_networks=None)
+    assert read_update({"CAConfig": {}}, current) == (current, Rotations())
 
 
 def test_job_tasks_are_numbered_from_zero_and_show_their_iteration():

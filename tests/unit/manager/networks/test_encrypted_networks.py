@@ -25,7 +25,6 @@ from core.model import (
 from core.model.tunnels import WIREGUARD, Tunnel
 from core.settings.network_options import is_encrypted
 from core.settings.routes import route_labels
-from manager.diagnosis.encryption import plain_in_public
 from manager.diagnosis.nodes import on_nodes
 from manager.networks.conversion import advance
 from manager.networks.encryption_problems import with_encryption_problems
@@ -81,7 +80,11 @@ def test_default_applies_to_networks_without_the_option_and_survives_updates(clu
     assert not is_encrypted(create_network(cluster, "before").spec.options)
     change_cluster(cluster, spec=ClusterSpec(encrypt_networks=True))
     stored: Cluster = cluster.store.cluster
-    cluster.write(lambda tx: update_cluster(tx, stored.meta.version, ClusterSpec(name="new"), Rotations(), 0))
+    cluster.write(
+        lambda tx: update_cluster(
+            tx, stored.meta.version, ClusterSpec(name="new", encrypt_networks=None), Rotations(), 0
+        )
+    )
     cluster.write(lambda tx: create_ingress_network(tx, "ing"))
     made = (cluster.store.network("ing"), create_network(cluster, "a"), create_network(cluster, "b", encrypted="false"))
     assert [is_encrypted(network.spec.options) for network in made] == [True, True, False]
@@ -176,19 +179,4 @@ def test_node_that_joins_during_the_check_and_cannot_encrypt_ends_the_conversion
     put_node(cluster, "late", False)
     cluster.write(lambda tx: advance(tx, tx.cluster))
     assert f"late: {PROBLEM}" in cluster.store.cluster.conversion.error
-    assert (cluster.store.cluster.spec.encrypt_networks, cluster.store.network("back")) == (False, back)
-
-
-def test_plain_network_is_a_risk_only_with_a_public_address_and_without_an_opt_out(cluster: SmallCluster) -> None:
-    def set_address(name: str, address: str) -> None:
-        node = cluster.store.node(name)
-        cluster.put_node(replace(node, status=replace(node.status, addr=address)))
-
-    set_address("able", "10.0.0.1")
-    set_address("plain", "192.0.2.1")
-    create_network(cluster, "open", encrypted="false")
-    assert list(plain_in_public(cluster.store)) == []
-    create_network(cluster, "back")
-    assert [risk.command for risk in plain_in_public(cluster.store)] == ["pyswarm update --encrypt-networks"]
-    set_address("plain", "100.64.0.2")
-    assert list(plain_in_public(cluster.store)) == []
+    assert (cluster.store.cluster.spec.encrypt_networks, cluster.store.network("back")) == (None, back)

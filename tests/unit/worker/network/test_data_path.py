@@ -9,6 +9,7 @@ from core.model import NetworkPeer
 from core.model.network import DataPathState
 from core.model.status import ReportCode
 from pyswarm.client.data_path import data_path_warnings
+from pyswarm.client.errors import OperationFailed
 from worker.network.peers.data_path import DataPath, OwnEnd, judge
 from worker.network.peers.frames import Frame, Kind
 from worker.network.peers.link import FAST_PERIOD, FIRST_TIMEOUT, LARGE_TIMEOUT, PERIOD, TIMEOUT, Link
@@ -144,15 +145,13 @@ def test_only_the_node_behind_a_nat_reports_its_paths() -> None:
         assert remedy in problem.message
 
 
-@pytest.mark.parametrize(
-    ("address", "is_warned"),
-    [("192.0.2.1", True), ("2001:db8::1", True), ("172.16.0.1", False), ("100.64.0.1", False), ("fd00::1", False)],
-)
-def test_plain_network_is_noted_if_either_end_is_public(address: str, is_warned: bool) -> None:
-    partner = replace(M1, node_addr=address)
-    assert judge({partner: OPEN}, OWN).is_plain_in_public == is_warned
-    assert judge({M1: OPEN}, OWN._replace(address=address)).is_plain_in_public == is_warned
-    assert not judge({partner: OPEN}, ENCRYPTED).is_plain_in_public
+def test_join_fails_only_if_the_tunnel_reaches_no_partner() -> None:
+    closed = Link(unexplained=FIRST_TIMEOUT)
+    assert f"UDP port {ENCRYPTED.port}" in judge({M1: closed, M2: closed}, ENCRYPTED).error
+    assert not judge({M1: closed, M2: OPEN}, ENCRYPTED).error
+    assert not judge({M1: closed}, OWN).error
+    with pytest.raises(OperationFailed, match="no handshake"):
+        data_path_warnings(lambda: {"DataPath": {"State": "checked", "Problems": [], "Error": "no handshake"}})
 
 
 async def test_closed_relay_port_is_reported_after_three_tries_until_it_responds() -> None:

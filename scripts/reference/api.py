@@ -57,13 +57,15 @@ def blocks() -> Iterator[str]:
     )
     yield (
         "`Swarm` in `/info` also has `JoinProgress` while a manager receives the cluster's state. Outside a cluster, "
-        "it has the interfaces' `Addresses`, and `HasSeveralAddresses` if `init` needs `--advertise-addr`. "
+        "it has `HasSeveralAddresses` if `init` needs `--advertise-addr`. "
         "`HasDockerSwarm` is present "
         "if the node's engine is part of a Docker Swarm. During `pyswarm migrate move`, "
         "a node has `PortTakeovers`: one port of each service, and whether Swarm has freed the service's ports. "
-        "A node behind a NAT has `NatAddress`. An update of `/swarm` with `EncryptNetworks` begins the "
+        "A node behind a NAT has `NatAddress`, and a new one `AwaitsHandshake` until its tunnel works. `/swarm/join` "
+        "waits for that and fails without it, unless the query has `detach=1`. `/swarm/init` encrypts the networks "
+        "unless its `Spec` has `EncryptNetworks: false`. An update of `/swarm` with this key begins or declines the "
         "[conversion](encryption.md#encrypt-a-running-cluster), and `/swarm` has `NetworkConversion` until it has "
-        "succeeded: its `Stage` is `checking`, `switching`, `closing`, or `failed` with an `Error`."
+        "succeeded: its `Stage` is `checking`, `switching`, `closing`, or `failed` while an `Error` blocks it."
     )
     yield "## pyswarm's own routes"
     resources: dict[str, list[str]] = {}

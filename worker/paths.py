@@ -10,6 +10,7 @@ from functools import partial
 from hashlib import sha256
 from pathlib import Path
 
+from core.docker.project_files import PLACEHOLDERS
 from core.linux.filesystems import is_on_network
 from core.model import (
     MountType,
@@ -23,7 +24,7 @@ from core.model import (
     VolumeOptions,
 )
 from core.model.paths import is_lost, is_same
-from core.settings.paths import PLACEHOLDERS, bound_path, is_data
+from core.settings.paths import bound_path, is_data
 from core.settings.socket_mounts import normal_path
 from core.settings.volumes import is_name
 from worker.executor import VolumeGuard

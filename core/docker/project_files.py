@@ -9,10 +9,12 @@ MAX_NAME = 1024
 """The limit for the length of an entry's path, in bytes."""
 USUAL_USER = 1000
 """The id of a Linux system's first user and group, which most images also use for a user other than root."""
+PLACEHOLDERS = frozenset({".gitkeep", ".gitignore", ".keep", ".empty", ".DS_Store", "lost+found"})
+"""A folder with only these entries is empty."""
 
 CONTENT_LABEL = "pyswarm.first-content"
-"""A label of volumes: a fingerprint of the files that have filled the volume. It is missing if there were none."""
+"""A label of volumes: a fingerprint of the deployed files, without databases. It is missing if there were none."""
 SINGLE_FILE_LABEL = "pyswarm.single-file"
 """A label of volumes that stand for a file, not for a folder. The file is in the volume's root."""
 FILES_LABEL = "pyswarm.first-files"
-"""A label of volumes: the reference of the archive with these files."""
+"""A label of volumes: the reference of the archive that has filled the volume."""

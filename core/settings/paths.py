@@ -15,8 +15,6 @@ SHARED = "pyswarm.shared-paths"
 """A label with the targets of bind mounts whose sources have the same data on all nodes that have them."""
 MAX_PATHS = 1_000
 """The maximum number of paths that the nodes check."""
-PLACEHOLDERS = frozenset({".gitkeep", ".gitignore", ".keep", ".empty", ".DS_Store", "lost+found"})
-"""A folder with only these entries is empty."""
 
 _EVERYWHERE = ("/", "/etc", "/etc/localtime", "/run", "/run/docker.sock", "/tmp", "/var/log", "/dev")  # noqa: S108
 _EVERYWHERE_BELOW = ("/proc/", "/sys/", "/run/pyswarm/", "/var/lib/docker/")

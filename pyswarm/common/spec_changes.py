@@ -252,8 +252,7 @@ def _without_settings(mount: api.Mount) -> Mapping[str, object]:
 
 def _short_files(mount: api.Mount) -> str:
     """Return a text like `./html (content 3fa2b1c4d5e6)`."""
-    kind = "content" if mount.get("Type") == "bind" else "first content"
-    return f"{mount.get('ProjectPath')} ({kind} {mount['Files'].rpartition(':')[2][:12]})"
+    return f"{mount.get('ProjectPath')} (content {mount['Files'].rpartition(':')[2][:12]})"
 
 
 def _fields(value: object, path: str, parent: str = "", name: str = "") -> Iterator[tuple[str, object]]:

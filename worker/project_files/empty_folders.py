@@ -1,4 +1,4 @@
-"""Lets a task's user write to a project's folder that has no data yet. All functions block, and raise OSError."""
+"""Lets a task's user write to a project's empty folder or single file. All functions block, and raise OSError."""
 
 import os
 import stat
@@ -6,9 +6,10 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
+from core.docker.project_files import PLACEHOLDERS
 from core.logs import logger
 from core.model import MountType, Task
-from core.settings.paths import PLACEHOLDERS, PREFIX, parse_options
+from core.settings.paths import PREFIX, parse_options
 from worker.project_files.subpaths import opened
 
 log = logger("worker.project_files")
@@ -32,6 +33,13 @@ def give_access(data: Path, subpath: str, root: tuple[int, int], user_id: int) -
             os.chown(folder, owner, -1)
         else:
             folder.chmod(stat.S_IMODE(status.st_mode) | stat.S_IRWXG | stat.S_IRWXO)
+
+
+def give_file(data: Path, subpath: str, root: tuple[int, int], user_id: int) -> None:
+    """Give a volume's single file to the user, unless it has an owner other than root."""
+    with opened(data, subpath, root) as descriptor:
+        if user_id and os.fstat(descriptor).st_uid == root[0]:
+            os.chown(_path_of(descriptor), root[0] + user_id, -1)
 
 
 def new_folders_of(task: Task) -> list[Path]:

@@ -2,16 +2,17 @@
 
 import asyncio
 import json
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
+from core.docker.file_versions import Listing, is_only_data, read_listing
 from core.docker.images import split_reference
-from core.docker.project_files import ROOT
+from core.docker.project_files import FILES_LABEL, ROOT, SINGLE_FILE_LABEL
 from core.errors import PyswarmError
 from core.ids import is_id
 from core.logs import logger
@@ -23,6 +24,7 @@ from worker.project_files.archive import unpack
 from worker.project_files.folders import Folders
 from worker.project_files.subpaths import Subpaths
 from worker.project_files.syscalls import sync_filesystem
+from worker.project_files.updates import Given, VolumeFiles
 from worker.task_errors import TaskError, TemporaryError
 from worker.volumes.engine import VOLUME_LABEL, EngineUnavailable
 from worker.volumes.interfaces import VolumeError
@@ -60,7 +62,7 @@ class ProjectFiles:
                 if mount.type is MountType.BIND:
                     mounts[number] = replace(mount, source=str(await self._provide(task, number, mount, root)))
                     continue
-                if mount.files and not await self._storage.is_filled(mount.source):
+                if mount.files and (not await self._storage.is_filled(mount.source) or await self._is_due(mount)):
                     async with self._layer(mount):  # so that the start does not wait for other nodes
                         pass
                 if mount.volume is not None and mount.volume.subpath and not mounts_subpaths:
@@ -85,12 +87,36 @@ class ProjectFiles:
                 if mount.volume is not None:
                     write = partial(self._write, mount, root) if mount.files else None
                     data = await self._storage.fill_once(mount.source, mount.volume.labels, write)
-                    if mount.volume.subpath:
-                        await self._run(self._subpaths.provide, task.id, number, data, mount.volume.subpath, root)
-                    if task.is_safe and not mount.read_only:
-                        await self._give_access(data, mount.volume.subpath, root, find_user)
+                    if await self._is_due(mount):
+                        await self._update(mount, root)
+                    subpath = mount.volume.subpath
+                    if subpath:
+                        await self._run(self._subpaths.provide, task.id, number, data, subpath, root)
+                    if SINGLE_FILE_LABEL in mount.volume.labels and not mount.read_only:
+                        await self._run(empty_folders.give_file, data, subpath, root, await find_user())
+                    elif task.is_safe and not mount.read_only:
+                        await self._give_access(data, subpath, root, find_user)
                 elif mount.type is MountType.BIND and not mount.read_only:
                     await self._run(self._folders.give_to_user, task.id, number, await find_user(), root)
+
+    async def describe(self, name: str, keys: Sequence[str], mounts: Sequence[Mount]) -> dict[str, object] | None:
+        """Return the fields of `api.VolumeFiles` for a volume; None if it never had content.
+
+        `mounts` are those of the running tasks. Their archive stands in for a missing record.
+        """
+        if not await self._storage.is_filled(name):
+            return None
+        files = await self._files_in(name)
+        record = await self._run(files.given)
+        given = record or Given("", {})
+        if keys:
+            given = given._replace(versions=await self._run(lambda: {key: files.present(key) for key in keys}))
+        elif record is None and mounts:
+            with suppress(PyswarmError):  # the cluster has lost the archive
+                async with self._layer(mounts[0]) as layer:
+                    given = Given(mounts[0].files, (await self._listing(layer)).presumed)
+        is_empty = await self._run(files.is_empty)
+        return {"Archive": given.archive, "Versions": given.versions, "HasRecord": bool(record), "IsEmpty": is_empty}
 
     async def release(self, task: Task) -> None:
         # Of a container that the node has found without its task, only the task's id is known.
@@ -117,8 +143,36 @@ class ProjectFiles:
     async def _write(self, mount: Mount, root: Root, folder: Path) -> Path:
         async with self._layer(mount) as layer:
             await self._run(unpack, layer, folder, root)
+            listing = await self._listing(layer)
+        await self._run((await self._files_in(mount.source)).record, mount.files, listing.files)
         await self._run(sync_filesystem, folder)
         return folder / ROOT
+
+    async def _is_due(self, mount: Mount) -> bool:
+        """Return whether the filled volume must get the files of the mount's archive."""
+        if not mount.files or mount.volume is None:
+            return False
+        given = await self._run((await self._files_in(mount.source)).given)
+        is_first = mount.files == mount.volume.labels.get(FILES_LABEL)
+        if given is None:
+            return not is_first
+        return given.archive != mount.files and not (is_first and is_only_data(mount.volume.subpath, given.versions))
+
+    async def _update(self, mount: Mount, root: Root) -> None:
+        files = await self._files_in(mount.source)
+        async with self._storage.scratch(mount.source) as folder, self._layer(mount) as layer:
+            await self._run(unpack, layer, folder, root)
+            await self._run(sync_filesystem, folder)
+            await self._run(files.update, mount.files, await self._listing(layer), folder / ROOT, root)
+
+    async def _files_in(self, volume: str) -> VolumeFiles:
+        return VolumeFiles(await self._storage.data(volume))
+
+    async def _listing(self, layer: Path) -> Listing:
+        try:
+            return await self._run(read_listing, layer)
+        except ValueError as error:
+            raise TaskError(f"the archive is invalid: {error}") from None
 
     @asynccontextmanager
     async def _layer(self, mount: Mount) -> AsyncIterator[Path]:

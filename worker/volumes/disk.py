@@ -4,6 +4,8 @@
     volumes/NAME/pyswarm.json      its marker file
     volumes/NAME/pyswarm.filled    exists if the volume must not get a project's files, even if it is empty
     volumes/NAME/pyswarm.filling/  a project's files, before they become the volume's data
+    volumes/NAME/pyswarm.given     the versions of the project's files that this data was given
+    volumes/NAME/pyswarm.replaced/ what tasks had saved in files that a user has replaced
     pyswarm-copies/NAME/ID/data/   a copy, described by copy.json beside it
     pyswarm-copies/.removed.json   the volumes that users have removed
     pyswarm-copies/.replace.json   the copies that are being replaced together
@@ -36,6 +38,7 @@ COPIES_INSIDE = f".{COPIES}"
 """The folder of copies if it must be inside the engine's folder of volumes. This is no valid name of a volume."""
 _DATA, _MARKER = "_data", "pyswarm.json"
 _FILLED, _FILLING = "pyswarm.filled", "pyswarm.filling"
+GIVEN, REPLACED = "pyswarm.given", "pyswarm.replaced"
 _COPY_DATA, _COPY_FILE = "data", "copy.json"
 _REPLACED = "~"
 """The suffix of a copy's folder that versions up to 0.4.0 leave if they crash while they replace the copy."""
@@ -97,6 +100,7 @@ class Disk:
         """Make the volume's data a copy, unless there is none. Leave an empty data folder."""
         data = self.data(name)
         data.with_name(_FILLED).unlink(missing_ok=True)
+        data.with_name(GIVEN).unlink(missing_ok=True)
         if not _is_empty(data):
             copy = Copy(name, self._new_id(name, now), at=now, expires_at=expires_at)
             _rename(data, self._describe(copy) / _COPY_DATA)

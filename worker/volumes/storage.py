@@ -2,9 +2,9 @@
 
 import asyncio
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple, TypeVar
 from weakref import WeakValueDictionary
@@ -122,20 +122,30 @@ class LocalStorage:
 
         `write` creates the content in an empty folder, syncs it, and returns its path. None stands for no content.
         """
-        partial = await self.on_disk(lambda disk: disk.filling_folder(name))
         async with self.lock(f"filling {name}"):  # the caller may hold the volume's own lock
             if (volume := await self.engine.volume(name)) is None:
                 await self.engine.create(name, labels)
             _check_plain(volume)
             if not await self.is_filled(name):
-                await self._delete(partial)  # left by a crash
-                try:
-                    await self.on_disk(lambda _: partial.mkdir(mode=0o700))
+                async with self.scratch(name) as partial:
                     content = await write(partial) if write is not None else None
                     await self.on_disk(lambda disk: disk.fill(name, content))
-                finally:
-                    await self._delete(partial)
+        return await self.data(name)
+
+    async def data(self, name: str) -> Path:
         return await self.on_disk(lambda disk: disk.data(name))
+
+    @asynccontextmanager
+    async def scratch(self, name: str) -> AsyncIterator[Path]:
+        """Yield an empty folder beside the volume's data, to one caller at a time."""
+        partial = await self.on_disk(lambda disk: disk.filling_folder(name))
+        async with self.lock(f"scratch {name}"):
+            await self._delete(partial)  # left by a crash
+            try:
+                await self.on_disk(lambda _: partial.mkdir(mode=0o700))
+                yield partial
+            finally:
+                await self._delete(partial)
 
     # For the reconciler and the claim guard
 

@@ -206,7 +206,7 @@ _SOURCE_OPTIONS = (
         multiple=True,
         metavar="PATH|VOLUME",
         help="Deploy although a service loses access to the data in this folder, such as ./data, or in this volume. "
-        "The data is not deleted.",
+        "For a file that has changed on both sides, deploy the project's version. The data is not deleted.",
     ),
     click.option("--build", is_flag=True, help="Build even if the files are unchanged or a registry has the image."),
     click.option("--no-cache", is_flag=True, help="Build without the cache. Implies --build."),
@@ -238,7 +238,7 @@ _OPTIONS = (
         type=Choice([SAFE, SWARM]),
         help="Use these defaults instead of the cluster's: safe waits for readiness and undoes a failed release.",
     ),
-    click.option("--prune", is_flag=True, help="Remove the stack's services that are no longer in the files."),
+    click.option("--prune", is_flag=True, help="Remove all services that the files lack, also those of other files."),
     click.option(
         "--share-data",
         is_flag=True,

@@ -21,6 +21,7 @@ from pyswarm.common import api
 
 def check_data(client: Client, desired: DesiredStack, options: DeployOptions, reporter: Reporter) -> None:
     """Report the managers' warnings, and raise OperationFailed for their refusals. Change nothing."""
+    desired.copied.check({spec["Name"] for spec in desired.services})
     hazards = hazards_of(client, _proposal(client, desired, options))
     for hazard in hazards:
         if hazard["Refusal"]:

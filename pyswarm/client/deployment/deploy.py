@@ -14,6 +14,7 @@ from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.outages import early_removals
 from pyswarm.client.deployment.overwrites import warn_of_overwrites
 from pyswarm.client.deployment.prerequisites import in_order
+from pyswarm.client.deployment.project_paths import check_deliveries
 from pyswarm.client.deployment.release_waiting import ReleaseFailed, ReleaseWait
 from pyswarm.client.deployment.releases import NOTHING_CHANGED, send_release
 from pyswarm.client.deployment.reporter import Reporter
@@ -88,7 +89,9 @@ def deploy_stack(client: Client, prepared: Prepared, options: DeployOptions, rep
         if isinstance(error, ReleaseFailed) and error.is_reverted and options.rollback_on_failure:
             lines.append(not_deployed(stack, bool(before)))
         raise OperationFailed("\n".join(lines) + hints) from None
-    if options.wait:  # only a container shows its image's volumes
+    if options.wait:
+        check_deliveries(client, desired.copied)
+        # Only a container shows its image's volumes.
         created = [spec for spec in desired.services if spec["Name"] not in before]
         warn_of_data(client, created, {} if options.is_safe else None, set(), reporter)
     if any(map(is_cron_job, desired.services)):

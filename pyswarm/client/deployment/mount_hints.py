@@ -12,7 +12,7 @@ from pyswarm.client.compose.binds import Bind, bind_mounts
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.formatting import seconds_of
 from pyswarm.client.project_files.deployed import mounts_of
-from pyswarm.client.project_files.mounts import is_data_file
+from pyswarm.client.project_files.sources import is_data_file
 from pyswarm.common import api
 
 _MAX_FILES = 1000
@@ -77,5 +77,5 @@ def _edit_times(bind: Bind) -> Iterator[float]:
     in_folder = (os.path.join(folder, name) for folder, _, names in os.walk(bind.source) for name in names)
     for path in (bind.source, *islice(in_folder, _MAX_FILES)):
         with suppress(OSError):
-            if os.path.isfile(path) and (bind.read_only or not is_data_file(path)):
+            if os.path.isfile(path) and (bind.read_only or (os.path.getsize(path) and not is_data_file(Path(path)))):
                 yield os.path.getmtime(path)

@@ -5,8 +5,8 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from shlex import quote
 from typing import NamedTuple
 
+from core.docker.project_files import PLACEHOLDERS
 from core.settings.paths import (
-    PLACEHOLDERS,
     PREFIX,
     PathOptions,
     holds_data,

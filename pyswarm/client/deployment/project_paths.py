@@ -1,21 +1,24 @@
 """Decides what the paths of a stack's project become, from the client's files and the state of the cluster."""
 
+import os
 from collections.abc import Collection, Sequence
+from functools import partial
 from pathlib import Path, PurePosixPath
 
 from core.errors import InvalidArgument
 from core.settings.volumes import Policy
+from core.words import shortened
 from pyswarm.client.compose.binds import bind_mounts
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.relative_paths import absolute
-from pyswarm.client.connection import Client
+from pyswarm.client.connection import Client, path_to
 from pyswarm.client.deployment.options import DeployOptions
-from pyswarm.client.errors import unless_not_found
+from pyswarm.client.errors import OperationFailed, unless_not_found
 from pyswarm.client.images.upload import IMAGES
 from pyswarm.client.lookups import objects_of
 from pyswarm.client.paths import paths_read, stored_paths
-from pyswarm.client.project_files.deployed import Deployed
-from pyswarm.client.project_files.mounts import ClusterState, Conversion, Copied, refuse_loss
+from pyswarm.client.project_files.deployed import ClusterState, Deployed
+from pyswarm.client.project_files.mounts import Conversion, Copied, refuse_loss
 from pyswarm.client.reads import Read
 from pyswarm.client.volumes import VOLUMES
 from pyswarm.common import api
@@ -34,9 +37,24 @@ def convert_project_paths(
         client.get(VOLUMES, {"all": True}),
         stored_paths(client),
         lambda reference: unless_not_found(lambda: client.get(f"{IMAGES}/{reference}")) is not None,
+        partial(_compare, client),
         pins=copies and not Policy(client.get("/swarm")["Spec"].get("VolumePlacement") or Policy.PREFER).waits,
     )
     return converted(stack, name, services, state, copies, options.leave_data)
+
+
+def check_deliveries(client: Client, copied: Copied) -> None:
+    """Raise OperationFailed if tasks have changed an edited file while it was deployed, such as when they stopped."""
+    missed = [path for item in copied.deliveries for path in item.missed(_compare(client, item.volume, ()))]
+    if missed:
+        raise OperationFailed(
+            f"the services were updated, but tasks have changed these files meanwhile, and their versions stay: "
+            f"{shortened(', '.join(missed), 400)}. Deploy again for the ways to merge them"
+        )
+
+
+def _compare(client: Client, volume: str, keys: Sequence[str]) -> api.ComparedVolume:
+    return client.ask(Read[api.ComparedVolume](f"{path_to(VOLUMES, volume)}/compare", body={"Paths": keys}))
 
 
 def converted(
@@ -54,7 +72,10 @@ def converted(
     all_binds = bind_mounts(stack, name)
     binds = [bind for bind in all_binds if bind.in_project]
     sources = {absolute(path, stack.folder, stack.variables): path for path in leave_data}
-    unmounted = {sources[source] for source in sources.keys() - {bind.source for bind in binds}}
+    mounted = {source for source in sources for bind in binds if Path(source).is_relative_to(bind.source)}
+    forced = [PurePosixPath(source) for source in mounted if os.path.lexists(source)]
+    known = {*map(str, forced), *(bind.source for bind in binds)}
+    unmounted = {sources[source] for source in sources.keys() - known}
     if unknown := unmounted - {volume["Name"] for volume in state.volumes}:
         raise InvalidArgument(
             f"--leave-data {min(unknown)}: no service mounts this path of the project, and no volume has this name"
@@ -64,7 +85,7 @@ def converted(
     deployed = Deployed.of(name, state.services, state.volumes, state.paths, kept)
     existing = {PurePosixPath(absolute(path, stack.folder, stack.variables)): path for path in deployed.folders}
     if copies:
-        conversion = Conversion(name, services, binds, state, deployed, existing)
+        conversion = Conversion(name, services, binds, state, deployed, existing, forced)
         conversion.check(abandoned)
         return conversion.apply()
     for bind in (bind for bind in binds if bind.path not in abandoned):

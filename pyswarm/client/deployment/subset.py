@@ -62,17 +62,27 @@ def limited_to(desired: DesiredStack, names: Collection[str], with_routes: bool 
 
 
 def _with_prerequisites(
-    named: Collection[str], specs: Mapping[str, api.ServiceSpec], deployed: Collection[str]
+    named: Collection[str], specs: Mapping[str, api.ServiceSpec], deployed: Mapping[str, api.ServiceSpec]
 ) -> set[str]:
-    """Add the migrations that the services await, and their dependencies and groups as far as these are missing."""
+    """Add the migrations that the services await, and their dependencies and groups as far as these are missing.
+
+    Also add the services that share a volume's edited files. Their next tasks would otherwise undo the edits.
+    """
     found = set(named)
+    edited = {name: _volume_files(specs[name]) - _volume_files(deployed[name]) for name in specs.keys() & deployed}
     unvisited = list(named)
     while unvisited:
         spec = specs[unvisited.pop()]
         dependencies = [item["Service"] for item in spec.get("DependsOn") or ()]
         missing = {*dependencies, *group_of(spec, specs)}.difference(deployed)
         needed = missing | awaited_to_complete([spec])
+        if own := _volume_files(spec):
+            needed |= {name for name, files in edited.items() if files & own}
         added = (needed & specs.keys()) - found
         found |= added
         unvisited += added
     return found
+
+
+def _volume_files(spec: api.ServiceSpec) -> set[str]:
+    return {mount["Files"] for mount in mounts_of(spec) if mount["Type"] == "volume" and mount.get("Files")}

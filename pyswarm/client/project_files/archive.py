@@ -1,14 +1,16 @@
 """Reads a file or folder of a project as a tar archive."""
 
 import hashlib
+import json
 import os
 import stat
 import sys
 import tarfile
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
+from core.docker.file_versions import UPDATE_HEADER, Update
 from core.docker.project_files import MAX_BYTES, MAX_ENTRIES, MAX_NAME, ROOT, USUAL_USER
 from core.errors import FailedPrecondition, ResourceExhausted
 from core.units import format_size
@@ -40,6 +42,7 @@ class Tree(NamedTuple):
     """Sorted, so each folder comes before its content."""
     skipped: Sequence[PurePosixPath] = ()
     """Sockets, pipes and devices."""
+    update: Update | None = None
 
     @property
     def size(self) -> int:
@@ -77,7 +80,7 @@ class Tree(NamedTuple):
         """Yield the archive."""
         pending = bytearray()
         for entry in self.entries:
-            pending += _header(entry)
+            pending += _header(entry, None if entry.name.parts else self.update)
             for data in _content(self.root / entry.name, entry.size):
                 pending += data
                 if len(pending) >= _CHUNK:
@@ -92,17 +95,19 @@ class Tree(NamedTuple):
         return f"{self.size} {measure(self._replace(entries=plain).chunks())[0]}"
 
 
-def scan(root: Path, hidden: Iterable[PurePosixPath] = ()) -> Tree:
-    """List the file or folder `root` without the `hidden` paths. Only `root` itself is followed if it is a link.
+def scan(
+    root: Path, hidden: Iterable[PurePosixPath] = (), skips: Callable[[PurePosixPath], bool] = lambda name: False
+) -> Tree:
+    """List the file or folder `root` without the paths that are `hidden`, or that it `skips`.
 
-    Raises OSError, and ResourceExhausted as soon as a limit is exceeded.
+    Only `root` itself is followed if it is a link. Raises OSError, and ResourceExhausted at a limit.
     """
     entries, skipped, size, left_out = [], [], 0, set(hidden)
     unread = [(PurePosixPath(), root.stat())]
     while unread:
         name, status = unread.pop()
         is_link, is_file = stat.S_ISLNK(status.st_mode), stat.S_ISREG(status.st_mode)
-        if name in left_out and not is_link:
+        if (name in left_out and not is_link) or skips(name):
             continue
         if stat.S_ISDIR(status.st_mode):
             with os.scandir(root / name) as children:
@@ -129,9 +134,10 @@ def empty_folder(root: Path) -> Tree:
 
 
 def folder_with(file: Path) -> Tree:
-    """Return a folder that contains only this file. Raises the errors of `scan`."""
+    """Return a folder that contains only this file, made `portable`. Raises the errors of `scan`."""
     folder = empty_folder(file.parent)
-    return folder._replace(entries=[*folder.entries, scan(file).entries[0]._replace(name=PurePosixPath(file.name))])
+    (entry,) = scan(file).portable().entries
+    return folder._replace(entries=[*folder.entries, entry._replace(name=PurePosixPath(file.name))])
 
 
 def measure(chunks: Iterable[bytes]) -> tuple[str, int]:
@@ -168,12 +174,14 @@ def _protected(entry: Entry) -> Entry:
     return entry._replace(mode=entry.mode & ~(stat.S_IWGRP | stat.S_IWOTH))
 
 
-def _header(entry: Entry) -> bytes:
+def _header(entry: Entry, update: Update | None) -> bytes:
     info = tarfile.TarInfo(_text(ROOT / entry.name))
     info.type = tarfile.SYMTYPE if entry.link else tarfile.DIRTYPE if stat.S_ISDIR(entry.mode) else tarfile.REGTYPE
     info.mode, info.size, info.mtime = stat.S_IMODE(entry.mode), entry.size, entry.time
     info.uid, info.gid = entry.owner
     info.linkname = _text(entry.link)
+    if update is not None:
+        info.pax_headers = {UPDATE_HEADER: json.dumps(update._asdict(), sort_keys=True)}
     return info.tobuf(tarfile.PAX_FORMAT, "utf-8", "surrogateescape")
 
 

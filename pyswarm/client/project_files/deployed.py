@@ -1,14 +1,30 @@
 """Finds where a deployed stack has the data of its project's paths, and whether a deployment would leave it behind."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from core.docker.images import PROJECT_PATH
+from core.docker.project_files import FILES_LABEL
 from core.settings.labels import STACK
 from pyswarm.client.compose.names import scoped
 from pyswarm.client.project_files.layout import Content, Use
 from pyswarm.common import api
+
+
+class ClusterState(NamedTuple):
+    services: Sequence[api.Service]
+    """The stack's present services."""
+    volumes: Sequence[api.Volume]
+    """All volumes, also those without a home."""
+    paths: Sequence[api.HostPath]
+    """The stored paths of nodes."""
+    is_stored: Callable[[str], bool]
+    """Returns whether the cluster has the archive with this reference."""
+    compare: Callable[[str, Sequence[str]], api.ComparedVolume]
+    """Returns the versions at these keys in the volume with this name; without keys, those that it was given."""
+    pins: bool
+    """Whether volumes need the placement `pin`, because the default would start their tasks without their data."""
 
 
 class Loss(NamedTuple):
@@ -66,9 +82,11 @@ class Deployed(NamedTuple):
     def is_copied(self, path: str) -> bool:
         return any(_is_copy(mount) and mount["ProjectPath"] == path for mount in self.mounts.values())
 
-    def is_in_volume(self, path: str) -> bool:
-        mounted = (mount for mount in self.mounts.values() if mount.get("Source") in self.volumes)
-        return path in self.folders or any(mount.get("ProjectPath") == path for mount in mounted)
+    def mounts_of_volume(self, volume: str) -> list[api.Mount]:
+        """Return the services' mounts of a volume. Those with a later archive than its first come first."""
+        mounts = (mount for mount in self.mounts.values() if mount.get("Source") == volume and "VolumeOptions" in mount)
+        first = self.volumes[volume].get(FILES_LABEL, "")
+        return sorted(mounts, key=lambda mount: mount.get("Files", "") in ("", first))
 
     def loss_of(self, use: Use, new: tuple[str, str] | None, covering: str) -> Loss | None:
         """Return which data the mount would leave behind, if any.

@@ -21,7 +21,6 @@ class Content(Enum):
     EMPTY = "an empty folder"
     FOLDER = "a folder"
     FILE = "a file"
-    DATA_FILE = "a file that tasks write, which is treated like a written folder"
 
     @property
     def is_nothing(self) -> bool:
@@ -63,7 +62,7 @@ def place(
 
     `existing` are the folders that have a volume already. `targets` are those of all mounts of each service.
     """
-    written = {use.source for use in uses if not use.read_only and use.content is not Content.FILE}
+    written = {use.source for use in uses if not use.read_only}
 
     def folder_of(path: PurePosixPath) -> PurePosixPath:
         # An existing volume keeps its folder, also if a parent is written now, or only a subfolder.
@@ -100,11 +99,15 @@ def hidden_paths(use: Use, targets: Iterable[PurePosixPath]) -> set[PurePosixPat
 
 def unused_paths(mounts: Mapping[Use, Collection[PurePosixPath]]) -> set[PurePosixPath]:
     """Return the paths that none of a volume's mounts shows. `mounts` has the hidden paths of each."""
+    return {path for hidden in mounts.values() for path in hidden if not is_shown(path, mounts)}
 
-    def shows(use: Use, path: PurePosixPath) -> bool:
-        return use.source.is_relative_to(path) or (path.is_relative_to(use.source) and not _around(path, mounts[use]))
 
-    return {path for hidden in mounts.values() for path in hidden if not any(shows(use, path) for use in mounts)}
+def is_shown(path: PurePosixPath, mounts: Mapping[Use, Collection[PurePosixPath]]) -> bool:
+    """Return whether one of the mounts shows the path, or something inside it."""
+    return any(
+        use.source.is_relative_to(path) or (path.is_relative_to(use.source) and not _around(path, hidden))
+        for use, hidden in mounts.items()
+    )
 
 
 def volume_name(stack: str, path: str) -> str:

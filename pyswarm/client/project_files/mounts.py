@@ -2,43 +2,31 @@
 
 import os
 import stat
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple, NoReturn
 
 from core.docker.images import CLUSTER_REGISTRY, PROJECT_PATH
 from core.docker.project_files import CONTENT_LABEL, FILES_LABEL, SINGLE_FILE_LABEL
-from core.errors import FailedPrecondition, ResourceExhausted
-from core.settings.paths import PLACEHOLDERS
+from core.errors import ResourceExhausted
 from core.settings.volumes import GROUP, PLACEMENT, SHARING, Policy, Sharing
 from core.units import format_size
 from core.words import pluralize, shortened
 from pyswarm.client.compose.binds import Bind, subject
 from pyswarm.client.compose.names import labelled
 from pyswarm.client.project_files.archive import MountPoints, Tree, empty_folder, folder_with, scan
-from pyswarm.client.project_files.deployed import Deployed, mounts_of
+from pyswarm.client.project_files.deployed import ClusterState, Deployed, mounts_of
+from pyswarm.client.project_files.filled import Delivery, FilledVolume, VolumeContent
 from pyswarm.client.project_files.layout import Content, Use, groups_of, hidden_paths, place, unused_paths, volume_name
+from pyswarm.client.project_files.sources import Sources, is_empty
 from pyswarm.client.project_files.upload import Archive, archive_of
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_zero
 from pyswarm.common.references import file_references
 
-_DATABASE = b"SQLite format 3\0"
 _ON_NODE = "write an absolute path, which means a path on the node"
-
-
-class ClusterState(NamedTuple):
-    services: Sequence[api.Service]
-    """The stack's present services."""
-    volumes: Sequence[api.Volume]
-    """All volumes, also those without a home."""
-    paths: Sequence[api.HostPath]
-    """The stored paths of nodes."""
-    is_stored: Callable[[str], bool]
-    """Returns whether the cluster has the archive with this reference."""
-    pins: bool
-    """Whether volumes need the placement `pin`, because the default would start their tasks without their data."""
 
 
 class Copied(NamedTuple):
@@ -47,12 +35,22 @@ class Copied(NamedTuple):
     notes: Sequence[str] = ()
     """A line of `stack plan` for each mount that has no warning."""
     warnings: Sequence[str] = ()
+    refusals: Sequence[tuple[Bind, str]] = ()
+    """The mounts whose edits cannot be deployed, with the reasons. Other services can be deployed alone."""
+    deliveries: Sequence[Delivery] = ()
+
+    def check(self, services: Collection[str]) -> None:
+        """Raise StackError if one of the services with these names cannot get its edited files."""
+        for bind, reason in self.refusals:
+            if bind.service in services:
+                bind.section.fail("", reason)
 
 
 class Conversion:
     """Changes the mounts in `services`. Raises StackError.
 
     `binds` are the mounts of project paths. `existing` maps the folders that have a volume to their project paths.
+    `forced` are the absolute paths of `--leave-data`.
     """
 
     def __init__(
@@ -63,21 +61,23 @@ class Conversion:
         state: ClusterState,
         deployed: Deployed,
         existing: Mapping[PurePosixPath, str],
+        forced: Collection[PurePosixPath],
     ) -> None:
         self._archives: dict[str, Archive] = {}
         self._warnings: dict[str, None] = {}
-        self._stack, self._deployed, self._existing, self._is_stored = stack, deployed, existing, state.is_stored
+        self._stack, self._deployed, self._existing = stack, deployed, existing
+        self._state, self._forced = state, forced
         self._settings = {PLACEMENT: Policy.PIN.value} if state.pins else {}
         self._services = {service["Name"]: service for service in services}
-        self._binds = {_use_of(bind, deployed.is_in_volume(bind.path)): bind for bind in binds}
+        self._binds = {_use_of(bind): bind for bind in binds}
         self._paths = {use.source: use.path for use in self._binds} | dict(existing)
         self._targets = {name: _targets_of(service) for name, service in self._services.items()}
         self._placed = place(list(self._binds), existing, self._targets)
-        self._files = {use.source for use in self._binds if use.content in (Content.FILE, Content.DATA_FILE)}
+        self._files = {use.source for use in self._binds if use.content is Content.FILE}
         self._files |= {item for item in existing if SINGLE_FILE_LABEL in deployed.volumes.get(self._name(item), ())}
         for use, _, _ in self._placed:
             self._targets[use.service][use.target] = use.source not in self._files
-        self._volumes: dict[PurePosixPath, tuple[dict[str, str], str, str]] = {}
+        self._volumes: dict[PurePosixPath, tuple[dict[str, str], VolumeContent]] = {}
         self._copies: dict[object, tuple[str, str]] = {}
 
     def check(self, abandoned: Collection[str]) -> None:
@@ -110,15 +110,17 @@ class Conversion:
                 mounts[[PurePosixPath(old["Target"]) for old in mounts].index(use.target)] = mount
             else:
                 mounts.append(mount)
-            if folder is not None or (use.read_only and not self._is_absent(use)):
+            if folder is not None or not self._is_absent(use):
                 users.setdefault((use.path, use.target, meaning), []).append(use.service)
         notes = [f"{subject(names)} {path} at {target}: {meaning}" for (path, target, meaning), names in users.items()]
-        if lost := sorted({use.path for use, folder, _ in self._placed if folder is None and not use.read_only}):
-            self._warnings[
-                f"what tasks write to {shortened(', '.join(lost), 300)} is lost when they end, because each task gets "
-                "its own copy of a single file. To keep the changes, mount the folder; if there are none, add `:ro`"
-            ] = None
-        return Copied(list(self._archives.values()), notes, list(self._warnings))
+        contents = {folder: content for folder, (_, content) in self._volumes.items()}
+        refusals = [
+            (self._binds[outer or use], contents[folder].refusal)
+            for use, folder, outer in self._placed
+            if folder is not None and contents[folder].refusal
+        ]
+        deliveries = [content.delivery for content in contents.values() if content.delivery is not None]
+        return Copied(list(self._archives.values()), notes, list(self._warnings), refusals, deliveries)
 
     def _name(self, folder: PurePosixPath) -> str:
         return volume_name(self._stack, self._paths[folder])
@@ -145,11 +147,11 @@ class Conversion:
             empty = f"{use.service} gets an empty folder at {use.target}"
             self._warnings[f"{root} does not exist, so {empty}: create the folder, or remove the mount"] = None
         deployed = self._deployed.mounts.get((use.service, use.target), {}).get("Files", "")
-        key = (root, frozenset(points.items()), use.read_only, deployed)
+        key = (root, frozenset(points.items()), deployed)
         if key not in self._copies:
             tree = empty_folder(root) if use.content is Content.MISSING else scan(root, points)
             copy = tree.portable().with_mount_points(points)
-            if use.read_only and not self._keeps_modes(use.path, copy, deployed):
+            if not self._keeps_modes(use.path, copy, deployed):
                 copy = copy.protected()
             archive = self._archive(use.path, copy)
             self._copies[key] = archive.reference, f"a copy that is deployed with the stack ({_amount(tree)})"
@@ -170,93 +172,63 @@ class Conversion:
     def _part_of_volume(self, use: Use, folder: PurePosixPath) -> tuple[api.Mount, str]:
         if folder not in self._volumes:
             self._volumes[folder] = self._volume(folder)
-        labels, files, meaning = self._volumes[folder]
-        subpath = self._subpath(use, folder)
-        options: api.VolumeOptions = {"NoCopy": True, "Labels": labels, **omit_zero(Subpath=subpath)}
-        mount: api.Mount = {
-            "Type": "volume",
-            "Source": self._name(folder),
-            "VolumeOptions": options,
-            **omit_zero(Files=files),
-        }
+        name, subpath = self._name(folder), self._subpath(use, folder)
+        settings, content = self._volumes[folder]
+        files, labels = content.for_mount(subpath, self._deployed.mounts.get((use.service, use.target), {}), name)
+        options: api.VolumeOptions = {"NoCopy": True, "Labels": labels | settings, **omit_zero(Subpath=subpath)}
+        mount: api.Mount = {"Type": "volume", "Source": name, "VolumeOptions": options, **omit_zero(Files=files)}
+        meaning = f"volume {name}, {content.meaning}"
         return mount, meaning if use.source == folder else f"{subpath} in {meaning}"
 
-    def _volume(self, folder: PurePosixPath) -> tuple[dict[str, str], str, str]:
-        """Return the labels and the first files of a folder's volume, and what they mean."""
-        name, path = self._name(folder), self._paths[folder]
+    def _volume(self, folder: PurePosixPath) -> tuple[dict[str, str], VolumeContent]:
+        """Return the labels of a folder's volume that do not depend on its content, and the content."""
         uses = [item.use for item in self._placed if item.folder == folder]
-        unused = unused_paths({use: hidden_paths(use, self._targets[use.service]) for use in uses})
-        hidden = [item.relative_to(folder) for item in unused]
-        if name in self._deployed.volumes:
-            labels, meaning = self._filled(folder, hidden)
-        else:
-            labels, meaning = self._first_content(folder, hidden, uses)
-        files = labels.get(FILES_LABEL, "")
-        if files not in self._archives and files and not self._is_stored(files):
-            files = ""
-        labels = labelled(self._stack, {**labels, PROJECT_PATH: path, **self._settings})
+        content = self._content(folder, {use: hidden_paths(use, self._targets[use.service]) for use in uses})
+        labels = labelled(self._stack, {PROJECT_PATH: self._paths[folder], **self._settings})
         if folder in self._files:
             labels[SINGLE_FILE_LABEL] = "true"
         if group := next((group for group in groups_of(self._placed) if folder in group), None):
             labels[GROUP] = min(map(self._name, group))
-        modes = [self._services[use.service]["Mode"] for use in uses if not use.read_only]
-        if any(map(_has_replicas, modes)):
+        meaning = content.meaning
+        if any(_has_replicas(self._services[use.service]["Mode"]) for use in uses if not use.read_only):
             labels[SHARING] = Sharing.ALL.value
             meaning += "; all replicas run on its node"
-        if everywhere := sorted({use.service for use in uses if _is_global(self._services[use.service]["Mode"])}):
-            self._warnings[
-                f"{everywhere[0]} is global, so each node has a separate volume {name} for {path}. If no service "
-                "writes to it, add `:ro` to all its mounts"
-            ] = None
-        return labels, files, f"volume {name}, {meaning}"
+        if any(_is_global(self._services[use.service]["Mode"]) for use in uses):
+            meaning += "; each node has its own"
+        return labels, content._replace(meaning=meaning)
+
+    def _content(self, folder: PurePosixPath, mounts: Mapping[Use, Collection[PurePosixPath]]) -> VolumeContent:
+        name, path = self._name(folder), self._paths[folder]
+        sources = Sources(Path(folder), folder in self._files, mounts, self._forced)
+        content = None
+        if name in self._deployed.volumes:
+            volume = FilledVolume(name, path, self._deployed, self._state, partial(self._archive, path))
+            content = volume.content(sources)
+        content = content or self._first_content(folder, mounts, sources)
+        self._warnings |= dict.fromkeys(content.warnings)
+        return content
 
     def _first_content(
-        self, folder: PurePosixPath, hidden: Collection[PurePosixPath], uses: Sequence[Use]
-    ) -> tuple[dict[str, str], str]:
-        root = Path(folder)
-        path = self._paths[folder]
-        tree = self._scan(folder, hidden) if os.path.lexists(root) else empty_folder(root)
+        self, folder: PurePosixPath, mounts: Mapping[Use, Collection[PurePosixPath]], sources: Sources
+    ) -> VolumeContent:
+        root, path = Path(folder), self._paths[folder]
+        if not os.path.lexists(root):
+            tree = empty_folder(root)
+        elif folder in self._files:
+            tree = folder_with(root)
+        else:
+            tree = scan(root, [item.relative_to(folder) for item in unused_paths(mounts)])
         labels = {}
         meaning = "which starts empty"
         if len(tree.entries) > 1:
-            labels[CONTENT_LABEL] = tree.fingerprint()
-            meaning = f"filled once from {path} ({_amount(tree)}); to deploy later changes too, add `:ro`"
-        for use in uses:
+            labels[CONTENT_LABEL] = sources.read().fingerprint()
+            meaning = f"filled from {path} ({_amount(tree)})"
+        for use in mounts:
             if use.read_only:
                 tree = tree.with_mount_points(self._mount_points(use, folder))
         if tree != empty_folder(root):
             labels[FILES_LABEL] = self._archive(path, tree).reference
-        return labels, meaning
-
-    def _filled(self, folder: PurePosixPath, hidden: Collection[PurePosixPath]) -> tuple[dict[str, str], str]:
-        """Return the labels of a volume that has data. Warn if the client has other files than it was filled with."""
-        name, path = self._name(folder), self._paths[folder]
-        known = self._deployed.volumes[name]
-        # The fingerprint describes the whole folder, so it says nothing about mounts of subfolders.
-        whole = {item.folder for item in self._placed if item.use.source == folder}
-        if whole == {folder} and not self._has_fingerprint(folder, hidden, known.get(CONTENT_LABEL, "")):
-            self._warnings[
-                f"{path} is NOT deployed: it differs from the content that has filled volume {name}, and a "
-                f"deployment never overwrites a volume. If it is code or configuration, add `:ro` to the mounts of "
-                f"{path}, and deploy with `--leave-data {path}`. To fill the volume again, remove the stack and run "
-                f"{self._removal(name)}"
-            ] = None
-        return {key: known[key] for key in (CONTENT_LABEL, FILES_LABEL) if key in known}, "which keeps its data"
-
-    def _scan(self, folder: PurePosixPath, hidden: Collection[PurePosixPath]) -> Tree:
-        return folder_with(Path(folder)) if folder in self._files else scan(Path(folder), hidden)
-
-    def _has_fingerprint(self, folder: PurePosixPath, hidden: Collection[PurePosixPath], fingerprint: str) -> bool:
-        """Return true also if the client has nothing there. What cannot be read or copied counts as different."""
-        try:
-            if not Path(folder).exists() or (Path(folder).is_dir() and _is_empty(folder)):
-                return True
-            tree = self._scan(folder, hidden)
-            if not fingerprint:
-                return len(tree.entries) == 1
-            return fingerprint.startswith(f"{tree.size} ") and fingerprint == tree.fingerprint()
-        except (OSError, ResourceExhausted, FailedPrecondition):
-            return False
+        return VolumeContent(labels.get(FILES_LABEL, ""), labels, meaning)
 
     def _mount_points(self, use: Use, root: PurePosixPath) -> MountPoints:
         """Return the outermost of the service's mounts inside `use`, relative to the client's folder `root`."""
@@ -290,19 +262,19 @@ def _refuse_missing(bind: Bind) -> NoReturn:
     bind.section.fail("", f"{bind.source} does not exist: create it, or {_ON_NODE}")
 
 
-def _use_of(bind: Bind, is_in_volume: bool) -> Use:
+def _use_of(bind: Bind) -> Use:
     if "{{" in bind.path + bind.target:
         bind.section.fail("", f"a path that is copied cannot have a template: use a named volume, or {_ON_NODE}")
     with _read_errors(bind, is_written=False):
-        content = _content_of(bind, is_in_volume)
+        content = _content_of(bind)
     if "shared" in (propagation := bind.section.section("bind").text("propagation")) or "slave" in propagation:
         bind.section.fail("", f"the propagation {propagation} has no meaning for a copy of {bind.path}: {_ON_NODE}")
     source, target = PurePosixPath(bind.source), PurePosixPath(bind.target)
     return Use(bind.service, bind.path, source, target, bind.read_only, content)
 
 
-def _content_of(bind: Bind, is_in_volume: bool) -> Content:
-    """Raises OSError. A file counts as data if it is not read-only, and is empty, a database or in a volume already."""
+def _content_of(bind: Bind) -> Content:
+    """Raises OSError."""
     try:
         mode = os.stat(bind.source).st_mode
     except FileNotFoundError:
@@ -310,26 +282,10 @@ def _content_of(bind: Bind, is_in_volume: bool) -> Content:
     except PermissionError:  # it is inside a database's folder, which may have a volume already
         return Content.FOLDER
     if stat.S_ISDIR(mode):
-        return Content.EMPTY if _is_empty(bind.source) else Content.FOLDER
+        return Content.EMPTY if is_empty(bind.source) else Content.FOLDER
     if not stat.S_ISREG(mode):
         bind.section.fail("", f"{bind.source} is a socket, pipe or device, which cannot be copied: {_ON_NODE}")
-    if bind.read_only or is_in_volume:
-        return Content.FILE if bind.read_only else Content.DATA_FILE
-    return Content.DATA_FILE if is_data_file(bind.source) else Content.FILE
-
-
-def is_data_file(path: str) -> bool:
-    """Return whether the file is empty or a database. Raises OSError."""
-    with open(path, "rb") as file:
-        return file.read(len(_DATABASE)) in (_DATABASE, b"")
-
-
-def _is_empty(folder: str | PurePosixPath) -> bool:
-    try:
-        with os.scandir(folder) as entries:
-            return all(entry.name in PLACEHOLDERS for entry in entries)
-    except PermissionError:  # a database has written it
-        return False
+    return Content.FILE
 
 
 def _targets_of(service: api.ServiceSpec) -> dict[PurePosixPath, bool | None]:

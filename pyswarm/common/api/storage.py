@@ -223,3 +223,20 @@ BuildMessage = TypedDict(
 )
 Descriptor = TypedDict("Descriptor", {"mediaType": str, "digest": str, "size": int})
 Distribution = TypedDict("Distribution", {"Descriptor": Descriptor, "Platforms": list[dict[str, str]] | None})
+
+
+class VolumeFiles(TypedDict):
+    """The files of a project in a volume on one node. See `core.docker.file_versions`."""
+
+    NodeID: str
+    Archive: str
+    """The reference of the archive that the volume has got last; empty if it is unknown."""
+    Versions: dict[str, str]
+    HasRecord: bool
+    """False if the node has only the archive of a running task to go by."""
+    IsEmpty: bool
+
+
+class ComparedVolume(TypedDict):
+    Nodes: list[VolumeFiles]
+    Unreachable: list[str]

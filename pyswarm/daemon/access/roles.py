@@ -120,6 +120,7 @@ _DEPLOYER = (
     "GET /pyswarm/stacks/{stack}/env",
     "POST /pyswarm/stacks/{stack}/env",
     "GET /pyswarm/volumes/{ref}/backups",
+    "POST /pyswarm/volumes/{ref}/compare",
     "POST /pyswarm/volumes/{ref}/update",
     "POST /pyswarm/volumes/{ref}/move",
     "POST /pyswarm/volumes/{ref}/cancel",

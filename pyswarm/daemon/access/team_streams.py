@@ -22,7 +22,7 @@ FrameFilter = Callable[[StreamFrame], StreamFrame]
 
 
 class TeamStreams:
-    """Implements `NodeStreams` for the user's own tasks and images."""
+    """Implements `NodeStreams` for the user's own tasks, images and volumes."""
 
     def __init__(self, node: NodeApi, control: TeamControl) -> None:
         self._node = node
@@ -51,6 +51,8 @@ class TeamStreams:
             case "image_progress":
                 if self._control.visible.view.get(Image, request.image_progress.image_id) is None:
                     raise AdminsOnly
+            case "project_files":
+                self._control.require(request.project_files.volume)
             case "usage":
                 return self._own_usage
             case "usage_history":

@@ -12,7 +12,7 @@ _PREFIX = re.compile(r"(/v\d{1,3}\.\d{1,3}(?=/))?(/pyswarm(?=/))?/?")
 _RECORDED_READS = re.compile(r"GET (swarm/unlockkey|backup|containers/.+/(archive|export|attach/ws))", re.DOTALL)
 _WITHOUT_CHANGE = re.compile(
     r"POST (login|(services|networks|routes)/check|services/(dry-run|volumes)|recovery/plan|certificates/root"
-    r"|(secrets|configs)/[^/]+/compare|(blobs|builds/pieces)/missing|builds/local|hazards|batch"
+    r"|(secrets|configs|volumes)/[^/]+/compare|(blobs|builds/pieces)/missing|builds/local|hazards|batch"
     r"|containers/[^/]+/(resize|wait)|exec/[^/]+/(resize|start))"  # the line of an exec is that of its creation
     r"|PUT (blobs|builds/pieces)/[^/]+"
 )

@@ -41,6 +41,7 @@ from pyswarm.daemon.api.handlers import (
     tasks,
     teams,
     tokens,
+    volume_files,
     volumes,
     watch,
 )
@@ -164,6 +165,7 @@ ROUTES: tuple[Route, ...] = (
     ("GET", "/pyswarm/volumes", volumes.list_volumes),
     ("GET", "/pyswarm/volumes/{ref}", volumes.inspect),
     ("GET", "/pyswarm/volumes/{ref}/backups", volumes.stored_backups),
+    ("POST", "/pyswarm/volumes/{ref}/compare", volume_files.compare),
     *(("POST", f"/pyswarm/volumes/{{ref}}/{action}", volumes.command) for action in VOLUME_ACTIONS),
     ("DELETE", "/pyswarm/volumes/{ref}", volumes.remove),
     ("GET", "/pyswarm/services/{ref}/volumes", volumes.of_service),

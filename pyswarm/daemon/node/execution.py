@@ -85,6 +85,7 @@ class Execution:
         self.secrets_and_configs = SecretsAndConfigs()
         self.sockets = SocketMounts(_host_sockets(config), state.sockets)
         self.proxy = Proxy(state.mounts)
+        self.project = ProjectFiles(state.project_files, state.subpaths, self.images.local, self.volumes.storage)
         self.executor = ContainerExecutor(
             backend,
             credentials.identity.node_id,
@@ -92,7 +93,7 @@ class Execution:
             networks=networks,
             volume_guard=self.volumes.volume_guard,
             sockets=self.sockets,
-            project=ProjectFiles(state.project_files, state.subpaths, self.images.local, self.volumes.storage),
+            project=self.project,
             puller=self.images,
             hook_records=state.hooks,
             proxy=self.proxy,

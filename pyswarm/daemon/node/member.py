@@ -59,6 +59,7 @@ from worker.network.state import KnownNetwork, attached_to
 from worker.network.tunnel.encryption import Encryption
 from worker.network.unsupported import UnsupportedNetworks
 from worker.pressure import Pressure
+from worker.project_files.requests import serve_project_files
 from worker.session.connections import Connections
 from worker.streams import Serve, StreamServer, connect_port
 from worker.usage.meter import Meter
@@ -198,6 +199,9 @@ class Member:
             "facts": partial(serve_facts, engine, self.images, lambda: self._agent.tasks),
             "image_progress": self.images.serve_progress,
             "port_connection": self._connect_port,
+            "project_files": partial(
+                serve_project_files, self._execution.project, lambda: (item.task for item in self._agent.tasks)
+            ),
             "swarm_containers": partial(serve_swarm_containers, engine),
             "swarm_leave": partial(serve_swarm_leave, engine),
             "usage": UsageServer(self.meter, lambda: self.disks.spaces).serve,

@@ -22,8 +22,9 @@ def test_changed_content_rolls_its_services_and_a_rollback_returns_to_the_earlie
     project.write({"html/größe.txt": "one", "html/cache/large": "hidden", "app.conf": "conf", "html/key": "key"})
     os.chown(project.folder / "html/key", 7, 7)
     (project.folder / "html/key").chmod(0o600)
+    project.write({"api.conf": "conf"})
     project.service("web", "./html:/www:ro", "/www/cache", "./app.conf:/www/new/conf", node="w1", user="7")
-    project.service("api", "./app.conf:/conf", node="w1")
+    project.service("api", "./api.conf:/conf:ro", node="w1")
     assert "mounts ./html at /www: a copy that is deployed with the stack (2 files" in project.run("plan", check=False)
     project.deploy()
     assert project.shell("web", "cd /www; echo more >>new/conf; cat gr* key new/conf; ls cache") == "onekeyconfmore\n"
@@ -42,14 +43,14 @@ def test_changed_content_rolls_its_services_and_a_rollback_returns_to_the_earlie
     assert project.shell("web", "cat /www/gr*") == "one"
 
     unpacked = cluster.host("w1").path("/var/lib/pyswarm/files")
-    assert len(list(unpacked.glob("archives/*"))) == 1
+    assert len(list(unpacked.glob("archives/*"))) == 2
     project.service("web", node="w1")
     project.service("api", node="w1")
     project.deploy()
     wait_for("the node has removed the files", lambda: not list(unpacked.glob("*/*")))
 
 
-def test_written_folder_is_filled_once_and_shared(cluster, project):
+def test_written_folder_is_shared_and_keeps_its_data(cluster, project):
     project.write({"data/rows": "first", "data/sub/more": "more", "acme.json": ""})
     project.service("db", "./data:/data", "./missing:/etc/empty", "./acme.json:/acme.json")
     project.service("reader", "./data/sub:/sub:ro")
@@ -62,13 +63,43 @@ def test_written_folder_is_filled_once_and_shared(cluster, project):
 
     tasks = project.tasks()
     project.write({"data/rows": "second"})
-    assert "./data is NOT deployed" in project.deploy()
+    assert "changed both here and in volume shop.data: ./data/rows." in project.run("deploy", check=False)
+    project.write({"data/rows": "first"})
     assert project.tasks() == tasks
     assert "--project-paths copy" in project.run("deploy", "--project-paths", "node", check=False)
     cluster.pyswarm("m1", "stack", "rm", "shop")
     project.deploy()
     assert project.shell("db", "ls /data; cat /data/sub/more /acme.json") == "sub\nwritten\nkey\n"
     assert (project.folder / "data/sub/more").read_text() == "more"
+
+
+@pytest.mark.release
+def test_edits_are_deployed_and_reverted_while_saved_files_stay(cluster, project):
+    def show():
+        return project.shell("web", "cat /www/index /www/upload /settings")
+
+    mounts = ("./site:/www", "./settings:/settings")
+    project.write({"site/index": "one ", "settings": "first"})
+    project.service("web", *mounts, node="w1")
+    project.deploy()
+    project.shell("web", "printf 'upload ' >/www/upload; printf saved >/settings")
+    project.write({"site/index": "two "})
+    project.deploy()
+    assert show() == "two upload saved"
+    assert "No changes." in project.run("plan")
+
+    project.write({"site/index": "bad "})
+    project.service("web", *mounts, node="w1", command=["false"])
+    assert "revert" in project.run("deploy", check=False)
+    assert show() == "two upload saved"
+
+    project.write({"site/index": "two ", "settings": "second"})
+    project.service("web", *mounts, node="w1")
+    assert "add `--leave-data ./settings`" in project.run("deploy", check=False)
+    project.deploy("--leave-data", "./settings")
+    assert show() == "two upload second"
+    cluster.pyswarm("m1", "stack", "rollback", "--detach=false", "shop")
+    assert show() == "two upload first"
 
 
 def test_user_can_write_to_a_new_folder(project):

@@ -110,12 +110,13 @@ def test_power_cut_while_a_volume_is_filled_leaves_no_part_of_the_files(cluster,
     wait_for_output(project, "db", "ls /data | wc -l", "20000\n")
 
 
-def test_code_without_ro_is_deployed_again_after_the_advised_change(project):
+def test_code_is_deployed_without_ro_and_as_a_copy_after_a_decision(project):
     project.write({"app/code": "one", "app/modules/large": "laptop"})
     project.service("web", "./app:/app", "/app/modules", deploy={"replicas": 2})
     project.deploy()
     project.write({"app/code": "two"})
-    assert "add `:ro` to the mounts of ./app, and deploy with `--leave-data ./app`" in project.deploy()
+    project.deploy()
+    assert project.shell("web", "cat /app/code; ls /app/modules") == "twotwo"
     project.service("web", "./app:/app:ro", "/app/modules", deploy={"replicas": 2})
     assert "volume shop.app may have data that tasks have written" in project.run("deploy", check=False)
     project.deploy("--leave-data", "./app")
@@ -125,8 +126,10 @@ def test_code_without_ro_is_deployed_again_after_the_advised_change(project):
 def test_global_service_gets_the_files_on_each_node(project):
     project.write({"conf/a": "a", "state/b": "b"})
     project.service("agent", "./conf:/conf:ro", "./state:/state", deploy={"mode": "global"})
-    assert "each node has a separate volume shop.state" in project.deploy()
-    assert project.shell("agent", "cat /conf/a /state/b") == "ab" * 3
+    project.deploy()
+    project.write({"state/b": "c"})
+    project.deploy()
+    assert project.shell("agent", "cat /conf/a /state/b") == "ac" * 3
     assert "No changes." in project.run("plan")
 
 

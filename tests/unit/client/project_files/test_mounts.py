@@ -2,57 +2,17 @@
 
 import os
 import shutil
-from pathlib import Path
 
 import pytest
 
 from core.docker.project_files import MAX_BYTES
 from pyswarm.client.compose.document import StackError
-from pyswarm.client.compose.load import load
-from pyswarm.client.compose.services import service_body
-from pyswarm.client.deployment.project_paths import converted
 from pyswarm.client.project_files.archive import Tree
 from pyswarm.client.project_files.deployed import mounts_of
 from pyswarm.client.project_files.layout import volume_name
-from pyswarm.client.project_files.mounts import ClusterState
+from tests.unit.client.project_files.project import Project
 
-
-class Project:
-    """A project's folder, and the objects that its deployments have left in a cluster."""
-
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder / "project"
-        self.home = folder / "home"
-        self.specs, self.volumes, self.stored, self.paths = [], {}, set(), []
-
-    def write(self, *names: str, text: str = "text") -> None:
-        for name in names:
-            (self.folder / name).parent.mkdir(parents=True, exist_ok=True)
-            (self.folder / name).write_text(text)
-
-    def deploy(self, *leave: str, copies: bool = True, deploy: str = "{}", **services: str) -> dict[str, str]:
-        """Deploy services with these lists of volumes. Return what each `SERVICE:TARGET` gets."""
-        lines = (f"  {key}: {{image: a, deploy: {deploy}, volumes: [{items}]}}\n" for key, items in services.items())
-        self.write("compose.yml", text=f"services:\n{''.join(lines)}")
-        stack = load([str(self.folder / "compose.yml")], {"HOME": str(self.home)})
-        specs = [service_body(stack, "shop", key) for key in stack.services]
-        services = [{"Spec": spec} for spec in self.specs]
-        state = ClusterState(services, list(self.volumes.values()), self.paths, self.stored.__contains__, pins=False)
-        self.result = converted(stack, "shop", specs, state, copies, leave)
-        self.specs = specs
-        self.stored |= {archive.reference for archive in self.result.archives}
-        found = {}
-        for spec in specs:
-            for mount in mounts_of(spec):
-                options, name = mount.get("VolumeOptions") or {}, mount["Source"]
-                if options:
-                    self.volumes[name] = {"Name": name, "Bound": True, "HasData": True, "Labels": options["Labels"]}
-                place = f"{name}/{options.get('Subpath', '')}".rstrip("/") if options else name
-                found[f"{spec['Name'][5:]}:{mount['Target']}"] = "copy" if mount.get("Files") and not options else place
-        return found
-
-    def sent(self) -> dict[str, list[str]]:
-        return {item.path: [str(entry.name) for entry in item.tree.entries[1:]] for item in self.result.archives}
+pytestmark = pytest.mark.usefixtures("without_root_and_syncs")
 
 
 @pytest.fixture
@@ -62,20 +22,23 @@ def project(tmp_path):
     return found
 
 
-def test_files_and_read_only_folders_are_copied_and_written_folders_become_volumes(project):
-    found = project.deploy(web="./html:/www:ro, ./app.conf:/conf, ./data:/data, ./new/logs:/logs, /srv:/srv")
-    assert list(found.values()) == ["copy", "copy", "shop.data", "shop.new.logs", "/srv"]
-    assert project.sent() == {"./html": ["index.html"], "./app.conf": [], "./data": ["rows", "sub", "sub/more"]}
+def test_read_only_paths_are_copied_and_written_ones_become_volumes(project):
+    project.write("Caddyfile")
+    found = project.deploy(web="./html:/www:ro, ./Caddyfile:/conf, ./data:/data, ./new/logs:/logs, /srv:/srv")
+    assert list(found.values()) == ["copy", "shop.Caddyfile/Caddyfile", "shop.data", "shop.new.logs", "/srv"]
+    assert project.sent() == {
+        "./html": ["index.html"],
+        "./Caddyfile": ["Caddyfile"],
+        "./data": ["rows", "sub", "sub/more"],
+    }
     assert [note.partition(" mounts ")[2] for note in project.result.notes] == [
         "./html at /www: a copy that is deployed with the stack (1 file, 4B)",
-        "./data at /data: volume shop.data, filled once from ./data (2 files, 8B); to deploy later changes too, add "
-        "`:ro`",
+        "./Caddyfile at /conf: volume shop.Caddyfile, filled from ./Caddyfile (1 file, 4B)",
+        "./data at /data: volume shop.data, filled from ./data (2 files, 8B)",
         "./new/logs at /logs: volume shop.new.logs, which starts empty",
     ]
-    assert all(mount["VolumeOptions"]["NoCopy"] for mount in mounts_of(project.specs[0])[2:4])
-    assert [text.partition(" when")[0] for text in project.result.warnings] == [
-        "what tasks write to ./app.conf is lost"
-    ]
+    assert all(mount["VolumeOptions"]["NoCopy"] for mount in mounts_of(project.specs[0])[1:4])
+    assert not project.result.warnings
 
 
 def check_out_without_umask(project: Project) -> None:
@@ -162,18 +125,13 @@ def test_existing_volume_keeps_its_data_if_a_parent_or_only_a_subfolder_is_mount
     assert project.deploy(db="./data/other:/other") == {"db:/other": "shop.data/other"}
 
 
-@pytest.mark.parametrize("size", [5, MAX_BYTES + 1])
-def test_filled_volume_is_not_sent_again_and_other_content_is_a_warning(project, size):
+def test_filled_volume_is_not_sent_again(project):
     project.deploy(db="./data:/data")
     before = project.specs
     os.utime(project.folder / "data/rows", (5, 5))
-    project.deploy(db="./data:/data")
-    assert not project.result.warnings
-    os.truncate(project.folder / "data/rows", size)
     project.specs = []  # the stack was removed
     project.deploy(db="./data:/data")
     assert (project.specs, project.sent()) == (before, {})
-    assert "./data is NOT deployed" in project.result.warnings[0]
 
 
 def test_volume_that_no_task_has_used_gets_the_present_content(project):
@@ -187,16 +145,16 @@ def test_volume_that_no_task_has_used_gets_the_present_content(project):
 
 def test_archive_that_the_cluster_has_deleted_is_not_named_again(project):
     project.deploy(db="./data:/data")
-    project.specs, project.stored = [], set()
+    project.specs, project.node.manifests = [], {}
     project.deploy(db="./data:/data")
-    assert "Files" not in mounts_of(project.specs[0])[0]
+    assert list(project.node.manifests) == [mounts_of(project.specs[0])[0]["Files"]]
 
 
-def test_replicas_share_the_volume_and_a_global_service_gets_a_warning(project):
+def test_replicas_share_the_volume_and_a_global_service_has_one_on_each_node(project):
     project.deploy(deploy="{replicas: 3}", web="./html:/www")
     assert project.volumes["shop.html"]["Labels"]["pyswarm.volume.sharing"] == "all"
     project.deploy(deploy="{mode: global}", web="./html:/www")
-    assert "each node has a separate volume shop.html" in project.result.warnings[0]
+    assert project.result.notes[0].endswith("each node has its own")
 
 
 def test_volumes_that_services_mount_together_form_a_group(project):
@@ -217,18 +175,14 @@ def test_missing_read_only_folder_is_empty_with_a_warning_unless_it_had_files(pr
         project.deploy(web="./html:/www:ro")
 
 
-@pytest.mark.parametrize("text", ["", "SQLite format 3\0rows"])
-def test_empty_file_or_database_keeps_its_volume_whatever_the_client_has_later(project, text):
+@pytest.mark.parametrize("text", ["", "text", "SQLite format 3\0rows"])
+def test_written_file_keeps_its_volume_if_the_client_lacks_it_later(project, text):
     project.write("state", text=text)
     services = {"web": "./state:/state", "reader": "./state:/state:ro", "all": ".:/app:ro"}
     assert list(project.deploy(**services).values()) == ["shop.state/state"] * 2 + ["copy", "shop.state/state"]
     assert project.sent()["./state"] == ["state"]
     assert project.result.warnings == []
     before = project.specs
-    project.write("state", text="other")
-    project.deploy(**services)
-    assert project.specs == before
-    assert "./state is NOT deployed" in project.result.warnings[0]
     (project.folder / "state").unlink()
     project.deploy(**services)
     assert (project.specs, project.result.warnings) == (before, [])
@@ -264,19 +218,20 @@ def test_refusal_of_ro_returns_after_a_removal_of_the_stack_until_the_volume_is_
 def test_advice_to_remove_a_volume_names_all_paths_whose_data_it_deletes(project):
     advice = "`pyswarm volume rm shop.project-cdb4ee`, which DELETES all that tasks have written to `.`, `./data`"
     project.deploy(web=".:/app, ./data:/app/data")
-    project.write("app.conf", text="new")
-    project.deploy(web=".:/app")  # only the running service mounts ./data
-    assert project.result.warnings[0].endswith(advice)
+    with pytest.raises(StackError) as refusal:
+        project.deploy(web=".:/app:ro")  # only the running service mounts ./data
+    assert advice in str(refusal.value)
+    project.deploy(web=".:/app")
     with pytest.raises(StackError) as refusal:
         project.deploy(web=".:/app:ro, ./data:/app/data")  # only the file does
     assert advice in str(refusal.value)
 
 
-def test_changed_folder_is_no_warning_if_only_its_subfolder_is_mounted(project):
+def test_edit_outside_the_mounted_subfolder_is_not_deployed(project):
     project.deploy(web=".:/app, ./data:/app/data")
     project.write("app.conf", text="new")
     assert project.deploy(web="./data:/app/data") == {"web:/app/data": "shop.project-cdb4ee/data"}
-    assert not project.result.warnings
+    assert (project.sent(), project.result.warnings) == ({}, [])
 
 
 def test_adding_ro_keeps_the_volume_if_the_client_has_no_files(project):
@@ -297,10 +252,11 @@ def test_renamed_folder_is_refused(project):
         project.deploy(db="./db:/data")
 
 
-@pytest.mark.parametrize(("name", "earlier_mode"), [("app.conf", "rw"), ("app.conf", "ro"), ("Caddyfile", "rw")])
-def test_missing_file_does_not_become_an_empty_volume(project, name, earlier_mode):
+@pytest.mark.parametrize(("name", "is_read_only"), [("app.conf", True), ("Caddyfile", False)])
+def test_missing_file_does_not_become_an_empty_volume(project, name, is_read_only):
     project.write(name)
-    project.deploy(web=f"./{name}:/conf:{earlier_mode}")
+    project.deploy(web=f"./{name}:/conf:ro")
+    mounts_of(project.specs[0])[0]["ReadOnly"] = is_read_only  # up to 0.7.0, a writable file was a copy
     (project.folder / name).unlink()
     with pytest.raises(StackError, match=f"{name} does not exist: create it") as refusal:
         project.deploy(web=f"./{name}:/conf")

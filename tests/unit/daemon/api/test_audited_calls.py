@@ -16,7 +16,7 @@ WITHOUT_CHANGE = {
     *(f"/pyswarm/{path}" for path in ("login", "recovery/plan", "certificates/root", "builds/local", "hazards")),
     *(f"/pyswarm/{noun}/check" for noun in ("services", "networks", "routes")),
     *(f"/pyswarm/services/{word}" for word in ("dry-run", "volumes")),
-    *(f"/pyswarm/{noun}/{{ref}}/compare" for noun in ("secrets", "configs")),
+    *(f"/pyswarm/{noun}/{{ref}}/compare" for noun in ("secrets", "configs", "volumes")),
     *(f"/pyswarm/{noun}/{rest}" for noun in ("blobs", "builds/pieces") for rest in ("missing", "{digest}")),
 }
 

@@ -49,7 +49,7 @@ class Binding(NamedTuple):
 
 
 def default_policy(view: View) -> Policy:
-    return Policy((view.cluster.spec.volume_placement if view.cluster is not None else "") or Policy.PREFER)
+    return Policy((view.cluster.spec.volume_placement if view.cluster is not None else "") or Policy.PIN)
 
 
 def policy_of(view: View, labels: Mapping[str, str]) -> Policy:

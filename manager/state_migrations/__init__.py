@@ -24,7 +24,7 @@ from manager.state_migrations.nodes import add_down_times
 from manager.state_migrations.stack_records import ReadSpec, convert_stack_records
 from manager.state_migrations.targets import add_failed_repositories
 from manager.state_migrations.updates import add_update_details
-from manager.state_migrations.volumes import mark_split_volumes
+from manager.state_migrations.volumes import mark_split_volumes, pin_by_default
 
 Step = Callable[[Transaction], None]
 
@@ -47,6 +47,7 @@ def migrations(read_spec: ReadSpec) -> tuple[Migration, ...]:
         Migration(10, add_failed_repositories),
         Migration(10, partial(convert_stack_records, read_spec=read_spec)),
         Migration(10, mark_split_volumes),
+        Migration(10, pin_by_default),
     )
 
 

@@ -7,6 +7,7 @@ import click
 
 from core.clock import SECOND
 from core.settings.releases import SWARM
+from core.settings.volumes import Policy
 from core.units import format_duration, format_size
 from pyswarm.cli.output.printing import print_object, print_text
 from pyswarm.cli.parsing.commands import Group, command
@@ -16,11 +17,6 @@ from pyswarm.client.errors import CannotConnect
 from pyswarm.client.formatting import with_own_commands
 from pyswarm.common import api
 from pyswarm.common.durations import duration_in_words
-
-_UNSET_PLACEMENT = (
-    "prefer (a task may start with an empty volume on another node; to prevent this, run "
-    "`pyswarm update --volume-placement pin`)"
-)
 
 system = Group(
     "system",
@@ -94,7 +90,7 @@ def _settings(spec: api.ClusterSpec) -> Iterator[str]:
     yield f"  Expiry Duration: {_period(spec['CAConfig']['NodeCertExpiry'])}"
     yield f"  Force Rotate: {spec['CAConfig'].get('ForceRotate', 0)}"
     yield f" Autolock Managers: {str(spec['EncryptionConfig']['AutoLockManagers']).lower()}"
-    yield f" Volume Placement: {spec.get('VolumePlacement') or _UNSET_PLACEMENT}"
+    yield f" Volume Placement: {spec.get('VolumePlacement') or Policy.PIN}"
     yield f" Release Policy: {spec.get('ReleasePolicy', SWARM)}"
     yield f" Release History: {spec.get('ReleaseHistory', 0)}"
     if limit := spec.get("LogLimit"):

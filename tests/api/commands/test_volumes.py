@@ -399,10 +399,8 @@ async def test_nodes_show_their_version(pyswarm, nodes):
     assert "w1 0.3.0" in (await pyswarm("node", "ls", "--format", "{{.Hostname}} {{.PyswarmVersion}}")).lines
 
 
-async def test_info_suggests_pin_until_a_placement_is_set(pyswarm, cluster):
-    spec = replace(cluster.cluster.spec, volume_placement="")
-    await cluster.write(lambda tx: tx.update(replace(cluster.cluster, spec=spec)))
-    assert "`pyswarm update --volume-placement pin`" in (await pyswarm("info")).stdout
+async def test_info_shows_the_placement(pyswarm, cluster):
+    assert "Volume Placement: pin" in (await pyswarm("info")).lines
     await pyswarm("update", "--volume-placement", "prefer")
     assert "Volume Placement: prefer" in (await pyswarm("info")).lines
 

@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.release, pytest.mark.timeout(1800)]
 def swarm() -> Iterator[Swarm]:
     with both_clusters(1, 1) as (swarm, cluster):
         load_postgres(cluster)
-        cluster.pyswarm("m1", "update", "--volume-placement", "prefer")  # the default of older clusters
+        cluster.pyswarm("m1", "update", "--volume-placement", "prefer")
         yield swarm
 
 

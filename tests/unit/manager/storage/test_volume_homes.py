@@ -359,8 +359,8 @@ def test_node_that_joins_again_beside_its_old_entry_gets_advice_that_loses_nothi
     assert (cluster.only_task(db).node_id, cluster.volume().generation) == ("again", 1)
 
 
-def test_upgraded_cluster_adopts_volumes_and_still_fails_over():
-    cluster = VolumeCluster("")
+def test_prefer_adopts_volumes_and_still_fails_over():
+    cluster = VolumeCluster("prefer")
     db = cluster.deploy(using())
     task = cluster.only_task(db)
     cluster.write(lambda tx: (tx.delete(Volume, cluster.volume().id), tx.change(task, volumes=())))

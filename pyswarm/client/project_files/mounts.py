@@ -11,6 +11,7 @@ from typing import NamedTuple, NoReturn
 from core.docker.images import CLUSTER_REGISTRY, PROJECT_PATH
 from core.docker.project_files import CONTENT_LABEL, FILES_LABEL, SINGLE_FILE_LABEL
 from core.errors import ResourceExhausted
+from core.settings import quorum
 from core.settings.volumes import GROUP, PLACEMENT, SHARING, Policy, Sharing
 from core.units import format_size
 from core.words import pluralize, shortened
@@ -190,11 +191,11 @@ class Conversion:
         if group := next((group for group in groups_of(self._placed) if folder in group), None):
             labels[GROUP] = min(map(self._name, group))
         meaning = content.meaning
-        if any(_has_replicas(self._services[use.service]["Mode"]) for use in uses if not use.read_only):
+        if any(_needs_several_nodes(self._services[use.service]) for use in uses):
+            meaning += "; tasks on different nodes have separate ones"
+        elif any(_size_of(self._services[use.service]) > 1 for use in uses if not use.read_only):
             labels[SHARING] = Sharing.ALL.value
             meaning += "; all replicas run on its node"
-        if any(_is_global(self._services[use.service]["Mode"]) for use in uses):
-            meaning += "; each node has its own"
         return labels, content._replace(meaning=meaning)
 
     def _content(self, folder: PurePosixPath, mounts: Mapping[Use, Collection[PurePosixPath]]) -> VolumeContent:
@@ -296,13 +297,20 @@ def _targets_of(service: api.ServiceSpec) -> dict[PurePosixPath, bool | None]:
     return targets
 
 
-def _is_global(mode: api.Mode) -> bool:
-    return "Global" in mode or "GlobalJob" in mode
+def _needs_several_nodes(service: api.ServiceSpec) -> bool:
+    if "Global" in service["Mode"] or "GlobalJob" in service["Mode"]:
+        return True
+    ports = (service.get("EndpointSpec") or {}).get("Ports") or ()
+    has_host_port = any(port.get("PublishMode") == "host" and port.get("PublishedPort") for port in ports)
+    most_per_node = (service["TaskTemplate"].get("Placement") or {}).get("MaxReplicas", 0)
+    if has_host_port or quorum.LABEL in service["Labels"]:
+        most_per_node = 1
+    return 0 < most_per_node < _size_of(service)
 
 
-def _has_replicas(mode: api.Mode) -> bool:
-    counts = (mode.get("Replicated") or {}).get("Replicas"), (mode.get("ReplicatedJob") or {}).get("TotalCompletions")
-    return any(count and count > 1 for count in counts)
+def _size_of(service: api.ServiceSpec) -> int:
+    replicas = (service["Mode"].get("Replicated") or {}).get("Replicas")
+    return replicas or (service["Mode"].get("ReplicatedJob") or {}).get("TotalCompletions") or 1
 
 
 def _amount(tree: Tree) -> str:

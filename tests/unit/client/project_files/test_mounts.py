@@ -150,11 +150,13 @@ def test_archive_that_the_cluster_has_deleted_is_not_named_again(project):
     assert list(project.node.manifests) == [mounts_of(project.specs[0])[0]["Files"]]
 
 
-def test_replicas_share_the_volume_and_a_global_service_has_one_on_each_node(project):
+def test_replicas_share_the_volume_unless_they_need_several_nodes(project):
     project.deploy(deploy="{replicas: 3}", web="./html:/www")
     assert project.volumes["shop.html"]["Labels"]["pyswarm.volume.sharing"] == "all"
-    project.deploy(deploy="{mode: global}", web="./html:/www")
-    assert project.result.notes[0].endswith("each node has its own")
+    for settings in ("mode: global", "replicas: 3, placement: {max_replicas_per_node: 1}"):
+        project.deploy(deploy=f"{{{settings}}}", web="./html:/www")
+        assert "pyswarm.volume.sharing" not in project.volumes["shop.html"]["Labels"]
+        assert project.result.notes[0].endswith("tasks on different nodes have separate ones")
 
 
 def test_volumes_that_services_mount_together_form_a_group(project):

@@ -6,6 +6,7 @@ from posixpath import isabs, normpath
 from core.docker.images import CLUSTER_REGISTRY, is_cluster_image, is_digest, split_reference
 from core.errors import InvalidArgument
 from core.model import Mount, MountType
+from core.settings.unnamed_volumes import is_unnamed
 from core.settings.volumes import NAME, check_labels, is_name
 from manager.validation.checks import check_count
 
@@ -77,6 +78,11 @@ def _validate_volume(mount: Mount) -> None:
     subpath = mount.volume.subpath if mount.volume is not None else ""
     if isabs(subpath) or ".." in subpath.split("/"):
         raise InvalidArgument(f"mount {mount.target}: the subpath {subpath!r} must be a relative path without '..'")
+    if is_unnamed(mount.source):
+        raise InvalidArgument(
+            f"{mount.source} is an unnamed volume, which only its own service gets. To mount its data, stop that "
+            f"service, and give it a name with `pyswarm volume adopt NAME --node NODE --copy {mount.source}`"
+        )
     if mount.source and not _is_template(mount.source) and not NAME.fullmatch(mount.source):
         raise InvalidArgument(f"{mount.source!r} is not a valid volume name: use letters, digits, '_', '.' and '-'")
 

@@ -1,8 +1,9 @@
 """Passes the data of unnamed volumes from a task to the next one of its slot, under the policy `safe`.
 
-When a task ends, a volume with written files becomes a set-aside copy. Before a task starts, the slot's newest copy
-replaces its new volume, unless another image brings files of its own for this path.
-Both steps only rename a folder. The node reports the volumes and copies, so that the managers keep the slot here.
+The node reports each volume with written files, and the leader gives it a home if it has data. Each task of the slot
+then borrows that volume. One without a home, such as a cache, becomes a set-aside copy when its task ends. The slot's
+next task on this node gets the newest copy, unless another image brings files of its own for this path.
+All steps only rename a folder.
 """
 
 import asyncio
@@ -23,7 +24,7 @@ from core.logs import logger
 from core.model import Mount, MountType, Task, TaskState, UnnamedVolume
 from core.settings.service import settings_of
 from core.settings.stops import StopReason
-from core.settings.volumes import path_as_name
+from core.settings.unnamed_volumes import has_data, is_unnamed, name_of
 from worker.executor.containers import Container, ContainerGone, Containers, UnnamedFolders
 from worker.executor.machine import is_final
 from worker.executor.pulls import ignore_error
@@ -42,6 +43,7 @@ _SHORTEST_PAUSE, _LONGEST_PAUSE = 2.0, 60.0
 _PAUSE_FACTOR = 50
 """Within these limits (s), the pause after a search for written files is this multiple of its duration."""
 _NEVER_EXPIRING = (StopReason.SERVICE_STOPPED, StopReason.NODE_DOWN)
+_WAITS = "waits for the stop of its predecessor, which has its unnamed volumes"
 _LARGEST_EMPTY_ARCHIVE = 1 << 20
 _ERRORS = (VolumeError, TaskError, OSError)
 
@@ -64,7 +66,8 @@ class UnnamedVolumes:
         self._image_files: dict[tuple[str, str], asyncio.Task[bool]] = {}
 
     def register(self, task: Task) -> None:
-        if settings_of(task.spec).has_safe_defaults and task.job_iteration is None:
+        has_home = any(is_unnamed(claim.name) for claim in task.volumes)
+        if has_home or (settings_of(task.spec).has_safe_defaults and task.job_iteration is None):
             self._tasks[task.id] = task
 
     def update(self, task: Task) -> None:
@@ -77,6 +80,7 @@ class UnnamedVolumes:
         folders = await self.folders_of(task, container)
         if not folders:
             return
+        overlaps = False
         for other in [other for other in self._tasks.values() if _is_same_slot(other, task) and other.id != task.id]:
             earlier = await self._containers.find(other.id)
             has_started = earlier.started if earlier is not None else other.id in self._found
@@ -84,13 +88,20 @@ class UnnamedVolumes:
                 continue
             if earlier is not None and not earlier.ended.done():
                 if other.stop_reason == StopReason.NODE_DOWN:  # a returning node gets the stop and the start together
-                    raise TemporaryError("waits for the stop of its predecessor, which has its unnamed volumes")
-                return
+                    raise TemporaryError(_WAITS)
+                overlaps = True
+                continue
             await self.after_end(other, earlier)
+        claimed = {claim.name for claim in task.volumes}
         with _retried():
             for target, folder in folders.items():
-                if not _was_passed_on(folder) and (copy := await self._copy_for(task, container, target)):
-                    await self._storage.change(partial(_give, folder, copy))
+                name = name_of(_described(task, target))
+                if any(user.is_running for user in await self._storage.engine.containers(name)):
+                    if name in claimed:
+                        raise TemporaryError(_WAITS)
+                elif not overlaps or name in claimed:
+                    copy = None if _was_passed_on(folder) else await self._copy_for(task, container, target)
+                    await self._storage.change(partial(_give, name, folder, copy))
 
     @contextmanager
     def watched(self, task: Task, container: Container) -> Iterator[None]:
@@ -102,18 +113,29 @@ class UnnamedVolumes:
             watching.cancel()
 
     async def after_end(self, task: Task, container: Container | None, was_stopped: bool = False) -> None:
-        """Set the task's written volumes aside. `container` is None if it does not exist.
+        """Take back the volumes that the task has borrowed, and set its other written volumes aside.
 
-        They expire only if the task `was_stopped` for a change. After a crash, a shutdown or `pyswarm stop`, the next
-        task may come much later. After the loss of the node, no user has agreed to leave the data.
+        `container` is None if it does not exist. A copy expires only if the task `was_stopped` for a change. After a
+        crash, a shutdown or `pyswarm stop`, the next task may come much later.
         """
         async with self._storage.lock(f"unnamed volumes of {task.id}"):
             with _retried():
                 for target, folder in (await self.folders_of(task, container)).items():
                     volume = await self._with_data(task, container, target, folder)
-                    await self._storage.change(partial(_set_aside, task, folder, volume, was_stopped))
+                    await self._storage.change(partial(self._release, task, target, folder, volume, was_stopped))
             self._tasks.pop(task.id, None)
             self._found.pop(task.id, None)
+
+    def _release(
+        self, task: Task, target: str, folder: Path, volume: UnnamedVolume | None, was_stopped: bool, disk: Disk
+    ) -> None:
+        name = name_of(_described(task, target))
+        if disk.lent_to(name) != folder:
+            _set_aside(task, folder, volume, was_stopped, disk)
+        elif self._storage.is_held(name):
+            raise VolumeError(f"{name} is being copied")
+        else:
+            disk.take_back(name)
 
     async def _watch(self, task: Task, container: Container) -> None:
         last_error = ""
@@ -171,11 +193,11 @@ class UnnamedVolumes:
         return replace(volume, is_written=True, is_snapshot=is_snapshot)
 
     async def _copy_for(self, task: Task, container: Container, target: str) -> Copy | None:
-        name = _name_of(_described(task, target))
-        copies = await self._storage.on_disk(lambda disk: disk.copies_of(name))
+        name = name_of(_described(task, target))
+        copies = await self._storage.on_disk(Disk.copies)  # versions up to 0.7.0 gave them other names
         for copy in sorted(copies, key=lambda copy: copy.at, reverse=True):
             volume = copy.unnamed
-            if volume is None or (volume.service_id, volume.target) != (task.service_id, target):
+            if volume is None or volume.service_id != task.service_id or name_of(volume) != name:
                 continue
             image_id = self._found[task.id].image_id
             if volume.image_id == image_id or not await self._has_image_files(container, image_id, target):
@@ -212,21 +234,26 @@ class UnnamedVolumes:
             return any(member.size for member in members)
 
 
-def _give(folder: Path, copy: Copy, disk: Disk) -> None:
-    folder.parent.mkdir(parents=True, exist_ok=True)
-    inode = disk.copy_data(copy.name, copy.id).stat().st_ino
-    replace_private_file(folder.with_suffix(_PASSED_ON), str(inode).encode())
-    disk.give_to(folder, copy)
-    disk.note_unnamed(folder, copy.unnamed)
+def _give(name: str, folder: Path, copy: Copy | None, disk: Disk) -> None:
+    """Put the volume `name` into the folder if it has a home here, and else the copy."""
+    if disk.content(name).exists:
+        disk.lend(name, folder)
+    elif copy is not None:
+        folder.parent.mkdir(parents=True, exist_ok=True)
+        inode = disk.copy_data(copy.name, copy.id).stat().st_ino
+        replace_private_file(folder.with_suffix(_PASSED_ON), str(inode).encode())
+        disk.give_to(folder, copy)
+        disk.note_unnamed(folder, copy.unnamed)
 
 
 def _set_aside(task: Task, folder: Path, volume: UnnamedVolume | None, was_stopped: bool, disk: Disk) -> None:
-    if volume is not None:
+    if volume is not None and has_files(folder):  # a move may have taken them meanwhile
         now = time.time_ns()
         at = task.status.timestamp if is_final(task.status.state) else now  # an earlier daemon has seen its end
         was_stopped |= task.status.state is TaskState.SHUTDOWN
-        expires_at = now + KEEP_TIME if was_stopped and task.stop_reason not in _NEVER_EXPIRING else 0
-        copy = Copy(_name_of(volume), secrets.token_hex(6), at=at, expires_at=expires_at, unnamed=volume)
+        may_expire = task.stop_reason not in _NEVER_EXPIRING and not (has_data(volume) and _is_store(task))
+        expires_at = now + KEEP_TIME if was_stopped and may_expire else 0
+        copy = Copy(name_of(volume), secrets.token_hex(6), at=at, expires_at=expires_at, unnamed=volume)
         disk.take_from(folder, copy)
     disk.note_unnamed(folder, None)
 
@@ -257,11 +284,6 @@ def _is_place_for_data(mount: Mount) -> bool:
 
 def _described(task: Task, target: str) -> UnnamedVolume:
     return UnnamedVolume(task.service_id, task.service_name, task.slot, target, task.spec.container.image)
-
-
-def _name_of(volume: UnnamedVolume) -> str:
-    """Return the name under which the volume's copies are listed, such as `blog_web.1.var-www-html`."""
-    return f"{volume.service_name}.{volume.slot}.{path_as_name(volume.target)}"
 
 
 def _is_same_slot(task: Task, other: Task) -> bool:

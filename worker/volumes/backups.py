@@ -5,7 +5,7 @@ import json
 import time
 from collections import defaultdict
 from collections.abc import AsyncIterator, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -16,6 +16,7 @@ from core.model.backups import owner_in
 from core.model.volumes import INCOMING, LATEST, STANDBY
 from core.settings import volumes
 from core.settings.retention import Retention, listed
+from core.settings.unnamed_volumes import is_unnamed
 from core.settings.volumes import BackupMode
 from core.text import printable
 from worker.volumes import expiry, local_copy, trees
@@ -241,7 +242,12 @@ class Backups:
                     await self._run_before(job.name, command)
         mode = volumes.settings_of(members[0].job.labels).backup_mode
         if mode is BackupMode.LIVE:
-            yield [PointInTimeCopy(await self._storage.folder(job), begin) for job, _ in members]
+            with ExitStack() as holds:
+                for job, _ in members:
+                    if is_unnamed(job.name):  # the next task would take the folder away
+                        holds.enter_context(self._storage.hold(job.name))
+                        await self._storage.containers(job.name)  # this waits for a task that is being started
+                yield [PointInTimeCopy(await self._storage.folder(job), begin) for job, _ in members]
             return
         take = self._mirrors.stopped if mode is BackupMode.STOP else self._mirrors.paused
         async with take(members) as copies:

@@ -10,6 +10,7 @@
     pyswarm-copies/.removed.json   the volumes that users have removed
     pyswarm-copies/.replace.json   the copies that are being replaced together
     pyswarm-copies/.unnamed.json   the unnamed volumes in which tasks have data
+    pyswarm-copies/.homes/NAME/    an unnamed volume with a home, like volumes/NAME/; see `lend`
     pyswarm-copies/.trash/         folders that wait for their deletion
 
 Data is only renamed, never copied. After a crash between two steps, the next read completes or undoes the change.
@@ -28,6 +29,7 @@ from typing import Any, NamedTuple
 from core.clock import SECOND
 from core.files import make_private_folder, replace_private_file, sync_folder
 from core.model import CopyKind, UnnamedVolume
+from core.settings.unnamed_volumes import has_data, is_unnamed, name_of
 from core.settings.volumes import is_name
 from worker.volumes.engine import VolumesFolder
 from worker.volumes.interfaces import VolumeError
@@ -39,6 +41,7 @@ COPIES_INSIDE = f".{COPIES}"
 _DATA, _MARKER = "_data", "pyswarm.json"
 _FILLED, _FILLING = "pyswarm.filled", "pyswarm.filling"
 GIVEN, REPLACED = "pyswarm.given", "pyswarm.replaced"
+_LENT = "lent.json"
 _COPY_DATA, _COPY_FILE = "data", "copy.json"
 _REPLACED = "~"
 """The suffix of a copy's folder that versions up to 0.4.0 leave if they crash while they replace the copy."""
@@ -64,10 +67,15 @@ class Disk:
         self._removed = self._copies / ".removed.json"
         self._replacing = self._copies / ".replace.json"
         self._unnamed = self._copies / ".unnamed.json"
+        self._homes = self._copies / ".homes"
         self._trash = self._copies / ".trash"
 
     def data(self, name: str) -> Path:
-        return self._volumes / _checked(name) / _DATA
+        return (self._homes if is_unnamed(name) else self._volumes) / _checked(name) / _DATA
+
+    def live_data(self, name: str) -> Path:
+        """Return the folder that has the volume's files now."""
+        return self.lent_to(name) or self.data(name)
 
     def content(self, name: str) -> Content:
         data = self.data(name)
@@ -79,8 +87,8 @@ class Disk:
             return Content(exists=not _is_empty(data))
         match fields:
             case {"volume_id": str(volume_id), "generation": int(generation)}:
-                return Content(Marker(volume_id, generation), _is_folder(data))
-        return Content(exists=_is_folder(data))
+                return Content(Marker(volume_id, generation), _is_folder(self.live_data(name)))
+        return Content(exists=_is_folder(self.live_data(name)))
 
     def markers(self, name: str = "") -> dict[str, Marker]:
         """Return the marker of the volume `name`, or of all volumes, by name. Leave out volumes without a marker."""
@@ -98,6 +106,7 @@ class Disk:
 
     def set_aside(self, name: str, now: int, expires_at: int = 0) -> None:
         """Make the volume's data a copy, unless there is none. Leave an empty data folder."""
+        self.take_back(name)
         data = self.data(name)
         data.with_name(_FILLED).unlink(missing_ok=True)
         data.with_name(GIVEN).unlink(missing_ok=True)
@@ -108,7 +117,11 @@ class Disk:
         self._make_data(name)
 
     def install(self, name: str, copy_id: str, marker: Marker, now: int) -> None:
-        """Set the volume's data aside, and put a complete copy of it or of an unnamed volume in its place."""
+        """Set the volume's data aside, and put a complete copy or an unnamed volume in its place."""
+        if copy_id in self.unnamed_homes():
+            self.take_back(copy_id)
+            _rename(self.data(copy_id), self._describe(Copy(name, copy_id, at=now)) / _COPY_DATA)
+            self.remove_unnamed(copy_id)
         owner = next((copy.name for copy in self.copies() if copy.unnamed and copy.id == copy_id), name)
         folder = self.copy_folder(owner, copy_id)
         inode = (folder / _COPY_DATA).lstat().st_ino
@@ -142,10 +155,66 @@ class Disk:
 
     def give_to(self, data: Path, copy: Copy) -> None:
         """Replace the data folder of a new unnamed volume by the `copy`."""
-        if data.exists():
-            _rename(data, self._trash / secrets.token_hex(8))
-        _rename(self.copy_data(copy.name, copy.id), data)
+        self._put_at(data, self.copy_data(copy.name, copy.id))
         self.discard(copy.name, copy.id)
+
+    def unnamed_homes(self) -> list[str]:
+        """Return the names of the unnamed volumes that have or had their home here."""
+        return _entries(self._homes)
+
+    def create_unnamed(self, name: str) -> None:
+        self._make_copies_folder()
+        _make_folder(self._homes)
+        _make_folder(self.data(name).parent)
+
+    def remove_unnamed(self, name: str) -> None:
+        self.take_back(name)
+        self._discard(self.data(name).parent)
+
+    def adopt_unnamed(self, name: str) -> None:
+        """Give a new home the data that a task uses, or else the newest that a task has left."""
+        if self.content(name).exists:
+            return
+        used = [folder for folder, volume in self.unnamed().items() if name_of(volume) == name and has_data(volume)]
+        left = [copy for copy in self.copies() if copy.unnamed and name_of(copy.unnamed) == name]
+        if used:
+            _write(self.data(name).with_name(_LENT), {"folder": str(used[-1])})
+        elif left:
+            self.give_to(self.data(name), max(left, key=lambda copy: copy.at))
+        else:
+            raise VolumeError(f"the data of volume {name} has been deleted")
+
+    def lend(self, name: str, folder: Path) -> None:
+        """Move an unnamed volume's data to the data folder of a new container. `take_back` undoes this.
+
+        If the volume is empty, the folder keeps the files and the owner from its image.
+        """
+        if self.lent_to(name) == folder:
+            return
+        self.take_back(name)
+        data = self.data(name)
+        _write(data.with_name(_LENT), {"folder": str(folder)})  # this counts once `data` is gone
+        if _is_empty(data) and folder.is_dir():
+            data.rmdir()
+            sync_folder(data.parent)
+        else:
+            self._put_at(folder, data)
+
+    def lent_to(self, name: str) -> Path | None:
+        """Return the container's folder that has the data of an unnamed volume; else None."""
+        data = self.data(name)
+        if not is_unnamed(name) or data.exists():
+            return None
+        folder = _read(data.with_name(_LENT)).get("folder")
+        return Path(folder) if folder and os.path.isdir(folder) else None
+
+    def take_back(self, name: str) -> None:
+        """Return the data that was lent. Leave an empty folder, which the engine expects."""
+        if (folder := self.lent_to(name)) is not None:
+            _rename(folder, self.data(name))
+            self.data(name).with_name(_LENT).unlink()
+            folder.mkdir()
+            self.note_unnamed(folder, None)
 
     def is_filled(self, name: str) -> bool:
         """Return whether the volume has or had content. Otherwise, `fill` may be called."""
@@ -231,6 +300,12 @@ class Disk:
         removed = self.removed()
         _write(self._removed, {name: removed[name] for name in removed.keys() - set(names)})
 
+    def _put_at(self, folder: Path, data: Path) -> None:
+        folder.parent.mkdir(parents=True, exist_ok=True)
+        if folder.exists():
+            _rename(folder, self._trash / secrets.token_hex(8))
+        _rename(data, folder)
+
     def _settle_install(self, name: str, fields: dict[str, Any]) -> dict[str, Any]:
         data, inode = self.data(name), fields.pop("inode")
         if not (os.path.lexists(data) and data.lstat().st_ino == inode):
@@ -266,6 +341,8 @@ class Disk:
             case {"kind": int(kind), "is_complete": bool(is_complete), "at": int(at), "expires_at": int(expires_at)}:
                 known_kind = next((each for each in CopyKind if each == kind), CopyKind.SET_ASIDE)
                 unnamed = _as_unnamed(fields["unnamed"]) if fields.get("unnamed") else None
+                if unnamed is not None and has_data(unnamed) and not is_unnamed(name):
+                    expires_at = 0  # versions up to 0.7.0 left a database behind for a week
                 copy = Copy(name, copy_id, known_kind, is_complete, at, expires_at, unnamed)
             case _:
                 copy = Copy(name, copy_id)  # data of unknown origin never expires
@@ -308,7 +385,7 @@ class Disk:
                 (self._copies / _DATA).symlink_to(os.devnull)
 
     def _make_data(self, name: str) -> None:
-        data = self.data(name)
+        data = self.live_data(name)
         if not data.is_dir():
             data.mkdir(parents=True)
             data.chmod(0o755)

@@ -77,6 +77,10 @@ class VolumeEngine(Protocol):
         """Return the containers that mount the volume, also stopped ones."""
         ...
 
+    async def containers_of_folder(self, data: Path) -> Sequence[VolumeContainer]:
+        """Like `containers`, for the unnamed volume with this data folder."""
+        ...
+
     async def remove_container(self, container_id: str) -> None:
         """Remove the container if it exists. Fails if it runs."""
         ...

@@ -92,7 +92,8 @@ class Mirrors:
             try:
                 with engine_errors():
                     await self._pauses.wait_for_health_checks(await self._containers(members))
-                    at = await (_clone if has_reflinks else _synchronize)(mirrors, quiesce(members))
+                    quiesced = self._in_place(mirrors, quiesce(members))
+                    at = await (_clone if has_reflinks else _synchronize)(mirrors, quiesced)
             except (local_copy.DiskTooFull, rsync.NoSpace) as error:
                 await self._delete(jobs)
                 remedy = ". The backup mode `live` needs no such copy" if jobs[0].kind is VolumeJobKind.BACKUP else ""
@@ -105,6 +106,17 @@ class Mirrors:
     async def _begin(self, job: VolumeJob) -> _Mirror:
         source = await self._storage.folder(job)
         return _Mirror(job, source, await self._storage.work_folder(job.name, MIRROR, CopyKind.MIRROR))
+
+    @asynccontextmanager
+    async def _in_place(
+        self, mirrors: Sequence[_Mirror], quiesced: AbstractAsyncContextManager[None]
+    ) -> AsyncIterator[None]:
+        """Check that no unnamed volume has passed to another task. None does while the volumes are held."""
+        async with quiesced:
+            for mirror in mirrors:
+                if await self._storage.folder(mirror.job) != mirror.source:
+                    raise VolumeError("the volume's task was replaced during the copy: try again")
+            yield
 
     async def _delete(self, jobs: Sequence[VolumeJob]) -> None:
         for job in jobs:

@@ -22,6 +22,7 @@ from core.model import (
     VolumeOrders,
 )
 from core.model.volumes import INCOMING
+from core.settings.unnamed_volumes import is_unnamed, name_of
 from worker.volumes import rules
 from worker.volumes.disk import Content, Disk
 from worker.volumes.engine import EngineUnavailable
@@ -234,7 +235,11 @@ class VolumeReconciler:
         complete = {copy.id for copy in usable if copy.is_complete}
         # A copy that a job fills is meant for a later generation.
         complete -= {_filled_copy(job) for job in self._jobs.started if job.name == home.name}
-        return rules.next_step(home, content.marker, content.exists, complete)
+        if is_unnamed(home.origin) and (source := inventory.volumes.get(home.origin)) and source.content.exists:
+            complete.add(home.origin)
+        unnamed = (*inventory.unnamed, *(copy.unnamed for copy in inventory.copies if copy.unnamed))
+        can_be_adopted = not content.marker.volume_id and home.name in map(name_of, unnamed)
+        return rules.next_step(home, content.marker, content.exists or can_be_adopted, complete)
 
     async def _clean_up(self, orders: VolumeOrders, inventory: Inventory) -> bool:
         """Discard obsolete copies, and removals that the leader has seen. Return whether there were any."""
@@ -276,7 +281,7 @@ class VolumeReconciler:
     def _measure(self) -> None:
         if (inventory := self._inventory) is not None:
             markers = ((name, found.content.marker) for name, found in inventory.volumes.items())
-            volumes = {inventory.disk.data(name): marker for name, marker in markers if marker.volume_id}
+            volumes = {inventory.disk.live_data(name): marker for name, marker in markers if marker.volume_id}
             copies = {inventory.disk.copy_data(copy.name, copy.id): copy for copy in inventory.copies}
             self._sizes.follow({**volumes, **copies})
 
@@ -300,7 +305,7 @@ def report_of(
         return NodeVolumes(tuple(problems.values()), jobs=jobs)
     disk = inventory.disk
     volumes = {
-        name: LocalVolume(name, *content.marker, size=size_of(disk.data(name)), options=volume.options)
+        name: LocalVolume(name, *content.marker, size=size_of(disk.live_data(name)), options=volume.options)
         for name, (volume, content) in inventory.volumes.items()
         if content.exists
     }

@@ -12,6 +12,7 @@ from weakref import WeakValueDictionary
 from core.clock import Clock
 from core.docker.images import engine_name
 from core.model import CopyKind, UnnamedVolume, VolumeHome, VolumeImage, VolumeJob
+from core.settings.unnamed_volumes import is_unnamed
 from core.settings.volumes import is_name
 from worker.images import Puller
 from worker.images.local import LocalImages
@@ -20,6 +21,7 @@ from worker.volumes.disk import Content, Disk
 from worker.volumes.engine import EngineVolume, VolumeEngine, VolumesFolder, volume_errors
 from worker.volumes.interfaces import VolumeError
 from worker.volumes.rules import KEEP_TIME, Copy, Marker, Step
+from worker.volumes.unnamed import EngineWithUnnamed
 
 T = TypeVar("T")
 
@@ -43,7 +45,7 @@ class LocalStorage:
     """`clock` must be the system's clock, because its times are stored. Each method may raise VolumeError."""
 
     def __init__(self, engine: VolumeEngine, clock: Clock, images: LocalImages, puller: Puller) -> None:
-        self.engine = engine
+        self.engine: VolumeEngine = EngineWithUnnamed(engine, self.on_disk)
         self._images = images
         self._puller = puller
         self.on_change: Callable[[], None] = lambda: None
@@ -66,7 +68,7 @@ class LocalStorage:
                 f"this node lacks the current data of volume {job.name}; see `pyswarm volume inspect {job.name}`"
             )
         _check_plain(await self.engine.volume(job.name))
-        return await self.on_disk(lambda disk: disk.data(job.name))
+        return await self.on_disk(lambda disk: disk.live_data(job.name))
 
     async def work_folder(self, name: str, copy_id: str, kind: CopyKind) -> Path:
         return await self.change(lambda disk: disk.begin(name, copy_id, kind, self._clock.now()))
@@ -181,13 +183,15 @@ class LocalStorage:
             volume = await self.engine.volume(name)
             if step not in (Step.ADOPT, Step.CREATE) and await self._is_in_use(name):
                 return False
+            if step is Step.INSTALL and is_unnamed(home.origin) and await self._is_in_use(home.origin):
+                return False
             if step is Step.SET_ASIDE:
                 await self._set_aside(home, volume)
                 return True
             if step in (Step.INSTALL, Step.RENEW) or (volume is not None and not volume.is_local):
                 _check_plain(volume)
             if volume is None:
-                if step is Step.ADOPT:
+                if step is Step.ADOPT and not is_unnamed(name):
                     return False  # it has just been removed
                 await self.engine.create(name, home.labels)
             await self.on_disk(lambda disk: self._put_in_place(disk, step, home))
@@ -251,6 +255,8 @@ class LocalStorage:
             return
         if step is Step.RENEW:
             disk.set_aside(home.name, self._clock.now())
+        if step is Step.ADOPT and is_unnamed(home.name):
+            disk.adopt_unnamed(home.name)
         disk.mark(home.name, Marker.of(home))
 
 

@@ -87,6 +87,9 @@ class DockerVolumes:
         parts = (entry for entry in labelled if name in subpath_volumes(entry["Labels"]))
         return list({entry["Id"]: _container(entry) for entry in (*whole, *parts)}.values())
 
+    async def containers_of_folder(self, data: Path) -> Sequence[VolumeContainer]:
+        return await self.containers(data.parent.name)
+
     async def remove_container(self, container_id: str) -> None:
         async def is_stopped() -> bool:
             # The only conflict of a stopped container is another removal, such as the clean-up of its task.

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from pathlib import Path
 
 from core.files import make_private_folder
 from core.model import MountType
@@ -68,7 +69,13 @@ class NativeVolumes:
 
     async def containers(self, name: str) -> Sequence[VolumeContainer]:
         await self._containers.ready()
-        return [VolumeContainer(user.id, user.name, user.task.id, _may_write(user)) for user in self._users(name)]
+        return list(map(_volume_container, self._users(name)))
+
+    async def containers_of_folder(self, data: Path) -> Sequence[VolumeContainer]:
+        await self._containers.ready()
+        owners = {item.task.id for item in self._containers.all() if data.is_relative_to(item.folder.path)}
+        users = (item for item in self._containers.all() if _group_of(item) in owners or item.task.id in owners)
+        return list(map(_volume_container, users))
 
     async def remove_container(self, container_id: str) -> None:
         await self._containers.ready()
@@ -84,6 +91,15 @@ class NativeVolumes:
             for container in self._containers.all()
             if any(each.type == MountType.VOLUME and each.source == name for each in container.mounts)
         ]
+
+
+def _volume_container(container: NativeContainer) -> VolumeContainer:
+    return VolumeContainer(container.id, container.name, container.task.id, _may_write(container))
+
+
+def _group_of(container: NativeContainer) -> str:
+    """Return the id of a sidecar's main task, whose volumes it may share; else an empty string."""
+    return container.task.main.id if container.task.main is not None else ""
 
 
 def _may_write(container: NativeContainer) -> bool:

@@ -3,6 +3,7 @@
 import asyncio
 import io
 import os
+import shutil
 import tarfile
 import time
 from dataclasses import replace
@@ -11,16 +12,34 @@ from pathlib import Path
 import pytest
 
 from core.clock import SECOND, WallClock
-from core.model import ContainerSpec, Mount, MountType, Task, TaskSpec
+from core.model import (
+    ContainerSpec,
+    LocalState,
+    LocalVolume,
+    Mount,
+    MountType,
+    NodeVolumes,
+    Task,
+    TaskSpec,
+    VolumeHome,
+    VolumeJob,
+    VolumeOrders,
+)
 from core.settings.ready import START_PERIOD
 from core.settings.stops import StopReason
+from core.settings.unnamed_volumes import is_unnamed, unnamed_name
 from worker.executor.containers import Container, UnnamedFolders
 from worker.executor.unnamed_volumes import KEEP_TIME, UnnamedVolumes
 from worker.task_errors import TemporaryError
 from worker.volumes.disk import Disk
-from worker.volumes.engine import VolumesFolder
+from worker.volumes.engine import EngineVolume, VolumeContainer, VolumesFolder
+from worker.volumes.reconciler import VolumeReconciler
 from worker.volumes.rules import is_obsolete
 from worker.volumes.storage import LocalStorage
+
+NAME = "web.1.data.unnamed"
+HOME = VolumeHome("id", NAME, 1, is_home=True, has_data=True)
+JOB = VolumeJob(volume_id="id", name=NAME, generation=1)
 
 
 class Node:
@@ -36,6 +55,35 @@ class Node:
 
     async def folder(self):
         return VolumesFolder(self._root)
+
+    async def volumes(self):
+        return []
+
+    async def volume(self, name):
+        return EngineVolume(name) if (self._root / name).exists() else None
+
+    async def create(self, name, labels):
+        (self._root / name / "_data").mkdir(parents=True)
+
+    async def containers(self, name):
+        return []
+
+    async def containers_of_folder(self, data):
+        container = self._containers[data.parent.name]
+        is_running = container.started and not container.ended.done()
+        return [VolumeContainer(container.id, container.id, container.id, is_running)]
+
+    async def order(self, home: VolumeHome) -> NodeVolumes:
+        """Let a reconciler apply the order, and return its report."""
+        reports = []
+        reconciler = VolumeReconciler(self.storage, {}, WallClock())
+        reconciler.offer(VolumeOrders(homes=(home,)), reports.append)
+        await reconciler._check()
+        return reports[-1]
+
+    async def give_home(self, task: Task) -> None:
+        await self.unnamed._report(task, self._containers[task.id])
+        assert (await self.order(HOME)).named(NAME) == LocalVolume(NAME, "id", 1)
 
     async def find(self, task_id):
         return self._containers.get(task_id)
@@ -199,3 +247,88 @@ async def test_data_of_a_stopped_service_or_a_lost_node_does_not_expire(node, re
     await node.end(replace(await node.start_and_write("db:1"), stop_reason=reason))
     (copy,) = await node.storage.on_disk(Disk.copies)
     assert not is_obsolete(copy, None, 0, copy.at + 2 * KEEP_TIME)
+
+
+@pytest.mark.parametrize("has_ended", [False, True])
+async def test_volume_gets_its_home_while_its_task_runs_or_afterwards(node, has_ended):
+    first = await node.start_and_write("code:1")
+    if has_ended:
+        await node.end(first)
+    await node.give_home(first)
+    assert node.has_upload(first) != has_ended
+    assert (await node.storage.folder(JOB) / "upload").exists()
+    assert await node.storage.containers(NAME) == ([] if has_ended else [first.id])
+
+    (await node.find(first.id)).end(137)
+    second = await node.start("code:2", service_id="deployed again")
+    assert node.has_upload(second)
+    assert await node.storage.folder(JOB) == node.data(second)
+    await node.end(second)
+    shutil.rmtree(node.data(second).parent)
+    assert (await node.storage.folder(JOB) / "upload").exists()
+    assert await node.storage.on_disk(Disk.copies) == []
+
+
+async def test_data_stays_in_place_while_it_is_copied(node):
+    task = await node.start_and_write("db:1")
+    await node.give_home(task)
+    with node.storage.hold(NAME), pytest.raises(TemporaryError, match="is being copied"):
+        await node.end(task)
+    assert node.has_upload(task)
+    await node.end(task)
+    assert not node.has_upload(task)
+
+
+async def test_volume_is_missing_once_its_container_was_removed_with_it(node):
+    task = await node.start_and_write("db:1")
+    await node.give_home(task)
+    shutil.rmtree(node.data(task).parent)
+    assert (await node.order(replace(HOME, is_installed=True))).named(NAME).state is LocalState.MISSING
+
+
+async def test_former_home_sets_the_data_aside_after_the_end_of_its_task(node):
+    task = await node.start_and_write("db:1")
+    await node.give_home(task)
+    moved = VolumeHome("id", NAME, 2)
+    assert not (await node.order(moved)).copies
+    (await node.find(task.id)).end(0)
+    report = await node.order(moved)
+    assert (report.volumes, report.unnamed, [copy.name for copy in report.copies]) == ((), (), [NAME])
+    assert not node.has_upload(await node.start("db:1"))
+
+
+async def test_forgotten_volume_gets_the_files_of_the_image(node):
+    first = await node.start_and_write("code:1")
+    await node.give_home(first)
+    await node.end(first)
+    await node.order(VolumeHome("id", NAME, 2, is_home=True))
+    second = await node.start("code:2")
+    assert [path.name for path in node.data(second).iterdir()] == ["module"]
+    assert await node.storage.folder(replace(JOB, generation=2)) == node.data(second)
+
+
+async def test_named_volume_takes_over_the_data(node):
+    task = await node.start_and_write("db:1")
+    await node.give_home(task)
+    named = VolumeHome("other", "uploads", 2, is_home=True, has_data=True, origin=NAME)
+    await node.order(named)
+    assert node.has_upload(task)
+    await node.end(task)
+    await node.order(named)
+    assert (await node.storage.data("uploads") / "upload").exists()
+    assert await node.storage.on_disk(Disk.unnamed_homes) == []
+
+
+async def test_data_that_an_earlier_version_has_left_no_longer_expires_and_passes_on(node):
+    await node.end(await node.start_and_write("db:1"))
+    copies = (await node.folder()).path.parent / "pyswarm-copies"
+    (copies / NAME).rename(copies / "web.1.data")
+    (copy,) = await node.storage.on_disk(Disk.copies)
+    assert not is_obsolete(copy, None, 0, copy.at + 2 * KEEP_TIME)
+    assert node.has_upload(await node.start("db:1"))
+
+
+def test_each_path_has_its_own_name():
+    names = {unnamed_name("web", 1, path) for path in ("/a/b", "/a-b", "/a.b", "/ä/b", "/x" * 80, "/x" * 90)}
+    assert len(names) == 6
+    assert all(map(is_unnamed, names))

@@ -1,7 +1,7 @@
 """Measures what visitors get from bad releases, and how long a release takes. It prints JSON.
 
 Run it with `python -m benchmarks.releases`, as root. The cluster has one node. Each server needs two seconds to start,
-and the files have no settings for updates.
+and has one replica with `order: start-first`.
 
   crash   the new version ends in the watch: the seconds from its last response to the old version's first
   errors  the new version gives 500 except on `/`: the failed requests, at four a second, until the command has ended
@@ -24,7 +24,7 @@ from typing import Any, NamedTuple
 from benchmarks.report import publish, report_progress, summary
 from pyswarm.tools.dev import Host
 from tests.support.lab.cluster import LONG_HEARTBEAT, PYSWARM, new_hosts
-from tests.support.lab.shop import HOST, Requests, cgi, script, web
+from tests.support.lab.shop import HOST, Requests, cgi, script, switching, web
 
 ORDERS = "/cgi-bin/index.cgi"
 
@@ -83,6 +83,7 @@ class Site:
         return services
 
     def _deploy(self, services: dict[str, Any]) -> None:
+        services = {name: switching(service) for name, service in services.items()}
         self._file.write_text(json.dumps({"services": services}))
         flags = ("--resolve-image=never", "--prune", "-c", str(self._file))
         self._host.run(PYSWARM, "stack", "deploy", *flags, "shop", timeout=600, check=False)

@@ -69,11 +69,9 @@ _PROXIES = Software("a proxy", (6432, 26379), ("pgbouncer", "pgpool", "pgcat", "
 """They may have the port of a database, but have no data."""
 _OTHERS = Software("mail, SSH, DNS and the like", (21, 22, 25, 53, 110, 143, 389, 465, 587, 636, 993, 995, 1025, 2222))
 
-STATELESS_PORTS = frozenset({443, 8443, 3031, 8009, 9000, 50051, *_PROXIES.ports})
-"""HTTPS, uwsgi, AJP, FastCGI, gRPC and proxies. Any task can serve their clients, however long these stay connected."""
 EARLY_PORTS = frozenset(port for software in STORES for port in software.early_ports)
-NOT_HTTP = EARLY_PORTS | {port for software in (*STORES, _PROXIES, _OTHERS) for port in software.ports}
-NOT_FOR_BROWSERS = (NOT_HTTP - {15672, 15692}) | {3031, 5671, 8009, 8883, 50051}
+_NOT_HTTP = EARLY_PORTS | {port for software in (*STORES, _PROXIES, _OTHERS) for port in software.ports}
+NOT_FOR_BROWSERS = (_NOT_HTTP - {15672, 15692}) | {3031, 5671, 8009, 8883, 50051}
 """RabbitMQ has web pages on two of its early ports. The added ones are uwsgi, AJP, gRPC, and AMQP and MQTT with TLS."""
 FOLDER_VARIABLES = tuple(software.folder_variable for software in STORES if software.folder_variable)
 INIT_PROGRAMS = frozenset({"init", "s6-svscan", "tini", "dumb-init"})
@@ -109,10 +107,6 @@ def setup_ports_of(image: str) -> frozenset[int]:
     """Return the ports that a task of the image may open before it accepts clients."""
     known = software_of(image)
     return EARLY_PORTS.union(known.setup_ports if known else ())
-
-
-def is_proxy(image: str) -> bool:
-    return software_of(image) is _PROXIES
 
 
 def is_database_port(image: str, port: int) -> bool:

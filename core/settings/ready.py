@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
-from enum import StrEnum
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
 
 from core import model
@@ -18,14 +17,6 @@ START_PERIOD = "pyswarm.ready.start-period"
 OFF = "off"
 MAX_OPEN_PORTS = 20
 """The most ports in each field of `Readiness`."""
-
-
-class Speaks(StrEnum):
-    """The protocol of a port, judged by its response to an HTTP/1.1 request."""
-
-    HTTP = "http"
-    HTTP_2 = "h2c"
-    OTHER = "other"
 
 
 def _ports(text: str) -> frozenset[int] | None:

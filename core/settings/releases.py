@@ -7,6 +7,7 @@ SAFE, SWARM = "safe", "swarm"
 DEFAULT_HISTORY = 5
 """The number of a stack's successful releases that a new cluster can restore."""
 ORDER_KEY = "deploy.update_config.order"
+REPLICAS_KEY = "deploy.replicas"
 KEPT_RECORDS = 20
 NO_LIMIT = -1
 """The timeout of a release that waits for ever."""

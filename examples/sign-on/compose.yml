@@ -25,6 +25,7 @@ services:
     build: app
     init: true
     expose: [8000] # `ports` or a route would lead around the proxy
+    deploy: {replicas: 2}
 configs:
   users: {file: ./users.txt}
 secrets:

@@ -1,25 +1,15 @@
 """Tells a new task what the other tasks of its service have shown, for the check of its readiness."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from itertools import islice
 
 from core.model import Peers, ReadyState, Task, TaskState
-from core.settings.ready import MAX_OPEN_PORTS, Speaks
 from core.settings.releases import State
 from core.settings.service import settings_of
 from manager.rules.handover import rivals_of
 from manager.rules.releases import safe_release_of, unpacked
-from manager.rules.tasks import (
-    counts_as_running,
-    ended_by_itself,
-    is_live,
-    is_wanted,
-    neighbours,
-    newest,
-    replaces_tasks,
-)
-from manager.rules.update_order import depends_on_connections
+from manager.rules.tasks import counts_as_running, is_wanted, newest, replaces_tasks
 from manager.rules.waits import may_still_run
 from manager.state.store import View, slot_of
 
@@ -43,47 +33,22 @@ def peers_of(view: View, task: Task) -> Peers | None:
     reachable = [other for other in running if other.addresses and counts_as_running(view, other)]
     staying = [other for other in reachable if is_wanted(other) and other.id != task.replaces]
     reachable = staying or reachable
-    service = view.service(task.service_id)
     has_run = any(other.status.started_at for other in same) and not _is_new_version(view, task)
     peers = Peers(
         listen=any(check.state is ReadyState.READY or ports.intersection(check.open_ports) for check in checks),
         address=reachable[0].addresses[0].address.partition("/")[0] if reachable else "",
         has_run=has_run,
-        keeps_running=bool(staying) and not _follows_crash(view, task),
-        protocols=_known_protocols(staying, same),
-        is_probed=any(map(_may_probe, same)),
         udp_ports=_udp_ports(running if has_run else others),
-        watches_connections=service is not None and depends_on_connections(view, service),
     )
     if ports:
         return peers
     return replace(peers, ports=next((check.open_ports for check in checks if check.open_ports), ()))
 
 
-def _known_protocols(staying: Sequence[Task], same: Sequence[Task]) -> dict[int, str]:
-    """Return the HTTP ports of the tasks that stay, and all that the tasks with the same spec have found.
-
-    Each version asks the other ports once more, because a busy server may have missed the request.
-    """
-    known = {port: name for task in same for port, name in _protocols_of(task).items()}
-    known |= {port: name for task in staying for port, name in _protocols_of(task).items() if name == Speaks.HTTP}
-    return dict(islice(known.items(), MAX_OPEN_PORTS))
-
-
-def _protocols_of(task: Task) -> Mapping[int, str]:
-    return task.status.readiness.protocols if task.status.readiness else {}
-
-
 def _udp_ports(tasks: Sequence[Task]) -> tuple[int, ...]:
     """Return the open UDP ports of the newest task with any. That task may have ended in a failed update."""
     task = newest(task for task in tasks if task.status.readiness and task.status.readiness.udp_ports)
     return task.status.readiness.udp_ports if task and task.status.readiness else ()
-
-
-def _may_probe(task: Task) -> bool:
-    """Return whether the task has yet to report what the running task has responded."""
-    is_starting = is_live(task) and task.status.state < TaskState.RUNNING
-    return is_starting and task.peers is not None and task.peers.keeps_running and not task.peers.is_probed
 
 
 def _is_new_version(view: View, task: Task) -> bool:
@@ -94,17 +59,6 @@ def _is_new_version(view: View, task: Task) -> bool:
         return False
     earlier = unpacked(release.specs).earlier.get(task.service_name)
     return earlier is not None and replaces_tasks(earlier.task, task.spec)
-
-
-def _follows_crash(view: View, task: Task) -> bool:
-    """Return whether the task replaces one with the same spec that was ready, and then ended by itself.
-
-    A server without HTTP may crash at the check's request. Its replacement would then end the next replica, and so on.
-    """
-    previous = newest(other for other in neighbours(view, task) if other.id != task.id)
-    if previous is None or previous.spec != task.spec:
-        return False
-    return ended_by_itself(previous) and previous.status.started_at > 0
 
 
 def _other_tasks(view: View, task: Task) -> list[Task]:

@@ -94,11 +94,8 @@ def _checked(status: TaskStatus) -> TaskStatus:
     if status.container is not None and _bytes(status.container.stop_signal) > _MAX_NAME:
         status = replace(status, container=replace(status.container, stop_signal=""))
     if (readiness := status.readiness) is not None:
-        ports = (readiness.open_ports, readiness.protocols, readiness.lasting_ports, readiness.udp_ports)
-        if max(map(len, ports)) > MAX_OPEN_PORTS:
+        if max(len(readiness.open_ports), len(readiness.udp_ports)) > MAX_OPEN_PORTS:
             raise InvalidArgument("a status has too many open ports")
-        if any(_bytes(name) > _MAX_NAME for name in readiness.protocols.values()):
-            raise InvalidArgument("the name of a port's protocol is too long")
         if readiness.address:
             _check_address(readiness.address)
     texts = (text for port in status.ports for text in (port.name, port.host_ip))

@@ -1,5 +1,7 @@
 """Decides when routers hold a service's requests: from a planned stop of its last task until a successor serves.
 
+A crash during a release counts as planned, because the revert brings a successor.
+
 The hold follows from the stored tasks. So it reaches the routers in the change that removes the last server, before the
 task may stop, and a new leader continues it. The routers limit its length (`worker/router/holding.py`).
 """
@@ -9,12 +11,14 @@ from typing import NamedTuple
 
 from core.model import Service, ServiceSpec, Task, TaskState
 from core.model.router_messages import HOLD_ERROR
+from core.settings.releases import ACTIVE
 from core.settings.service import settings_of
 from core.settings.stops import StopReason
 from manager.routing.maintenance import maintenance_of
 from manager.rules.nodes import hostname_of
+from manager.rules.releases import is_first, safe_release_of
 from manager.rules.sidecars import tasks_beside
-from manager.rules.tasks import is_dead, is_live, is_unplaceable, is_wanted
+from manager.rules.tasks import ended_by_itself, is_dead, is_live, is_unplaceable, is_wanted
 from manager.state.store import View, slot_of
 
 _RESTARTS = (
@@ -72,10 +76,10 @@ def stopped_task(view: View, service: Service, earlier: Task | None) -> Task | N
     slots = list(view.slots(service.id).values())
     if earlier is not None:  # its slot comes first, because another task would begin a new hold
         slots.insert(0, (view.task(earlier.id) or earlier, *view.tasks_of_slot(service.id, slot_of(earlier))))
-    return next(filter(None, (_stopped_for_successor(view, tasks) for tasks in slots)), None)
+    return next(filter(None, (_stopped_for_successor(view, service, tasks) for tasks in slots)), None)
 
 
-def _stopped_for_successor(view: View, slot: Sequence[Task]) -> Task | None:
+def _stopped_for_successor(view: View, service: Service, slot: Sequence[Task]) -> Task | None:
     """Return the slot's last task that has served, if its stop was planned and another is coming.
 
     Successors that have failed before they served do not end the wait, because the next try or a revert may succeed.
@@ -91,7 +95,16 @@ def _stopped_for_successor(view: View, slot: Sequence[Task]) -> Task | None:
     coming = [task for task in slot if is_wanted(task)]
     if last.stop_reason in _OFF_THE_NODE:
         return None if all(map(is_unplaceable, coming)) else last
-    return last if coming and last.stop_reason in _RESTARTS else None
+    is_planned = last.stop_reason in _RESTARTS or _has_crashed_in_release(view, service, last)
+    return last if coming and is_planned else None
+
+
+def _has_crashed_in_release(view: View, service: Service, task: Task) -> bool:
+    """Return whether an active release has started the task in place of an earlier one, and the task has ended."""
+    release = safe_release_of(view, service) if ended_by_itself(task) else None
+    if release is None or release.state not in ACTIVE or is_first(release):
+        return False
+    return task.meta.created_at >= release.meta.created_at
 
 
 def _has_served(view: View, task: Task) -> bool:

@@ -3,10 +3,11 @@
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from core.known_software import is_proxy, is_store
+from core.known_software import is_store
 from core.model import (
     Mount,
     MountType,
+    NodeState,
     PortConfig,
     PublishMode,
     Release,
@@ -19,11 +20,12 @@ from core.model import (
 )
 from core.settings import volumes
 from core.settings.labels import STACK
-from core.settings.ready import Speaks, udp_targets
-from core.settings.releases import ORDER_KEY, Action, Method, State
+from core.settings.ready import udp_targets
+from core.settings.releases import ORDER_KEY, REPLICAS_KEY, Action, Method, State
 from core.settings.service import settings_of
 from manager.rules.bindings import absent_volume, exclusive_volumes
 from manager.rules.clients import listens, open_ports_of
+from manager.rules.impairments import hang_of
 from manager.rules.members import quorum_of
 from manager.rules.paths import is_only_place
 from manager.rules.release_contents import index_of
@@ -51,6 +53,7 @@ class Obstacle(NamedTuple):
 
 
 _FIXED_ADDRESS = Obstacle("only one task can have its fixed address", "ipv4_address", "Let clients use its name")
+_ONE_REPLICA = Obstacle("it has one replica", REPLICAS_KEY)
 
 
 def is_ordered(spec: ServiceSpec) -> bool:
@@ -66,9 +69,13 @@ def starts_first(view: View, service: Service, is_rollback: bool = False) -> boo
     """Return whether the service's new tasks start beside the old ones, unless a plan says otherwise."""
     if not asks_to_start_first(view, service, is_rollback):
         return False  # the list would only add the reason
+    return not any(_present_obstacles(view, service, is_rollback))
+
+
+def _present_obstacles(view: View, service: Service, is_rollback: bool = False) -> Iterator[Obstacle]:
     group = members_of(view, service)
     exclusive = (name for member in group for name in exclusive_volumes(view, member))
-    return not any(against_overlap(view, group, safe_release_of(view, service), exclusive, is_rollback))
+    return against_overlap(view, group, safe_release_of(view, service), exclusive, is_rollback)
 
 
 def against_overlap(
@@ -85,12 +92,15 @@ def against_overlap(
     has_default_order = _has_default_order(release, service)
     if has_default_order:
         yield from _own_state(view, service)
-    if asks_to_start_first(view, service, is_rollback):
-        return
-    needs = [need for member in group for need in exclusive_needs(member.spec)]
-    needs += _unknown_clients(view, service)
+    needs: list[Obstacle] = []
+    asks = asks_to_start_first(view, service, is_rollback)
+    if not asks:
+        needs += [need for member in group for need in exclusive_needs(member.spec)]
+        needs += _unknown_clients(view, service)
+    if has_default_order and _is_single(service):
+        needs.append(_ONE_REPLICA)
     yield from needs
-    if not (needs and has_default_order):
+    if not asks and not (needs and has_default_order):
         key = "deploy.rollback_config.order" if is_rollback else ORDER_KEY
         yield Obstacle("its order is stop-first", key, f"If two of its tasks may run at the same time, change `{key}`")
 
@@ -148,16 +158,6 @@ def _own_state(view: View, service: Service) -> Iterator[Obstacle]:
     if is_store(service.spec.task.container.image, ports):
         why = "it is a database or queue, and two tasks would have different data"
         yield Obstacle(why, ORDER_KEY, is_stateful=True)
-    elif _is_unknown_server(service) and (port := _lasting_port(view, service)):
-        why = (
-            f"clients stay connected to its port {port} without HTTP, and two tasks would separate old and new clients"
-        )
-        yield Obstacle(why, ORDER_KEY, f"If they share nothing in its memory, {_START_FIRST}", is_stateful=True)
-
-
-def depends_on_connections(view: View, service: Service) -> bool:
-    """Return whether the service may run twice unless its task reports lasting connections of another protocol."""
-    return _has_default_order(safe_release_of(view, service), service) and _is_unknown_server(service)
 
 
 def _has_default_order(release: Release | None, service: Service) -> bool:
@@ -174,25 +174,11 @@ def _order_of(spec: ServiceSpec) -> UpdateOrder:
     return spec.update.order if spec.update else UpdateOrder.STOP_FIRST
 
 
-def _is_unknown_server(service: Service) -> bool:
-    """Return whether the service is a single server that neither its file nor our table describes."""
-    spec, settings = service.spec, settings_of(service.spec)
-    is_server = settings.updates.switch or _order_of(spec) is UpdateOrder.START_FIRST
-    is_single = spec.mode is ServiceMode.REPLICATED and replicas_of(service) == 1 and settings.autoscale is None
-    image = spec.task.container.image
-    is_known = settings.routes or settings.canary or is_proxy(image) or is_store(image, settings.ready.ports or ())
-    return is_server and is_single and not is_known
-
-
-def _lasting_port(view: View, service: Service) -> int:
-    """Return a port without HTTP on which clients stay connected; 0 if there is none.
-
-    Earlier tasks count too, because a new one needs some seconds to see its clients.
-    """
-    reports = [task.status.readiness for task in view.tasks_of_service(service.id) if task.status.readiness]
-    lasting = {port for report in reports for port in report.lasting_ports}
-    with_http = {port for report in reports for port, name in report.protocols.items() if name != Speaks.OTHER}
-    return min(lasting - with_http, default=0)
+def _is_single(service: Service) -> bool:
+    """Return whether the service has one replica. Autoscaling and a canary ask for several tasks."""
+    settings = settings_of(service.spec)
+    has_one = service.spec.mode is ServiceMode.REPLICATED and replicas_of(service) == 1
+    return has_one and settings.autoscale is None and settings.canary is None
 
 
 def _unknown_clients(view: View, service: Service) -> Iterator[Obstacle]:
@@ -262,7 +248,7 @@ def planned_order(view: View, service: Service) -> UpdateOrder | None:
     if stops_first and member.plan.lacks_room and has_begun:
         return UpdateOrder.STOP_FIRST  # a revert has no more room
     if member.plan.is_stateful and release.state == State.REVERTING:
-        return UpdateOrder.STOP_FIRST  # the failed task may not have seen its clients yet
+        return UpdateOrder.STOP_FIRST  # the failed task may not have shown that it is a database
     if not has_mark(release, service) or release.cause is not None:
         return None
     return UpdateOrder.STOP_FIRST if stops_first else UpdateOrder.START_FIRST
@@ -289,7 +275,17 @@ def may_run_twice(view: View, service: Service, task: Task) -> bool:
         return False
     if any(network.address for network in task.spec.networks) or has_local_data(view, task):
         return False
-    return replicas_of(service) > 1 or starts_first(view, service)
+    if replicas_of(service) > 1:
+        return True
+    if _is_on_failed_node(view, task) and asks_to_start_first(view, service):
+        # Nobody can stop the task there, and a server must not wait for that.
+        return all(obstacle is _ONE_REPLICA for obstacle in _present_obstacles(view, service))
+    return starts_first(view, service)
+
+
+def _is_on_failed_node(view: View, task: Task) -> bool:
+    node = view.node(task.node_id)
+    return node is None or node.status.state is NodeState.DOWN or hang_of(node) is not None
 
 
 def moves_start_first(view: View, service: Service, task: Task) -> bool:

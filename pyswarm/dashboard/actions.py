@@ -291,7 +291,9 @@ def _pace(cluster: Cluster, service: api.Service) -> str:
     config = service["Spec"].get("UpdateConfig") or {}
     at_once = config.get("Parallelism", 1)
     pace = f"{at_once} at a time" if at_once else "all at once"
-    if config.get("Order") != "start-first" or any(map(_has_one_writer, volumes_of(cluster, [service]))):
+    is_single = cluster.status_of(service)["Total"] == 1  # in a stack, its file decides
+    has_one_writer = any(map(_has_one_writer, volumes_of(cluster, [service])))
+    if config.get("Order") != "start-first" or is_single or has_one_writer:
         return pace
     return f"{pace}, each new one before the old one stops"
 

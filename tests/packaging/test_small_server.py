@@ -116,6 +116,7 @@ def test_release_without_memory_for_two_never_kills_the_serving_task(server) -> 
     hold = f"/bin/dd if=/dev/zero of=/held bs={server.mebibytes('MemAvailable') * 7 // 10}M count=1"
     script = f"mkfifo /held; (head -c 1 >/dev/null; httpd -f) </held & exec {hold}"
     web = {"image": "busybox", "command": ["sh", "-c", script], "ports": ["8089:80"]}
+    web["x-autoscale"] = {"replicas": "1-2", "cpu": "100"}  # one replica, whose order the plan chooses by the memory
 
     def deploy(version: int, **update: str) -> str:
         changes = {"environment": {"V": version}, "deploy": {"update_config": update}}

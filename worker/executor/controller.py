@@ -247,7 +247,7 @@ class ContainerController:
                 await self._while_healthy(container, container.ended)
         finally:
             watching.cancel()
-        await self._check(container, check.suspected_cause() if check else "")
+        await self._check(container)
 
     async def until_idle(self) -> None:
         container = await self._find()

@@ -1,34 +1,29 @@
-"""Checks whether a task accepts clients: reads its sockets, and sends a request to its HTTP ports.
+"""Checks whether a task accepts clients: reads its sockets, and sends a request to the ports of its routes.
 
 The label `pyswarm.ready` (`core/settings/ready.py`) makes `ContainerController.start` wait for this check, so the task
 stays `starting`, and nothing else needs to know the check. The agent reports each result in `TaskStatus.readiness`.
 What it must know of the service's other tasks is in `Task.peers`, which the allocator writes. The client's defaults
 (`pyswarm/client/deployment/safe_defaults.py`) are outside the task's spec, so they replace no task.
-
-A request in HTTP can disturb a server of another protocol. So a port without a route is asked only if the response
-decides something, and at most once for each version: `Readiness.protocols` passes the result on to later tasks.
 """
 
 import asyncio
-import math
 import re
 import socket
 import ssl
 import time
-from collections.abc import Callable, Iterable
-from contextlib import closing, suppress
+from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 from http import HTTPStatus
 
 from core.errors import FailedPrecondition
-from core.known_software import EARLY_PORTS, NOT_HTTP, STATELESS_PORTS
+from core.known_software import EARLY_PORTS
 from core.model import Peers, Protocol, PublishMode, Readiness, ReadyState, Task
 from core.model.routes import Route
 from core.settings import ready
-from core.settings.ready import MAX_OPEN_PORTS, Speaks
+from core.settings.ready import MAX_OPEN_PORTS
 from core.settings.routes import H2C, HTTPS, OFF, task_path
 from core.settings.service import settings_of
-from worker.executor.lasting_connections import LASTING, LastingConnections, connections_of
 from worker.listeners import listeners_of
 from worker.network.namespace import call_inside
 
@@ -38,17 +33,11 @@ _FIRST_PAUSE, _LONGEST_PAUSE, _LONGEST_WATCH_PAUSE = 0.05, 1.0, 10.0
 _FIRST_REPORT, _LONGEST_REPORT_PAUSE = 1.0, 15.0
 """Seconds. Each report is an entry of the Raft log, so a quick start has none, and a changing reason has few."""
 _RESPONSE_TIMEOUT, _PEER_TIMEOUT = 60.0, 5.0
-_PROBE_TIMEOUT = 2.0
-"""Seconds after which a port counts as one without HTTP."""
-_CRASH_TIME = 10.0
-"""A task that ends within this time (s) after a request may have crashed on it."""
 _OTHER_PORT_TIME = 10.0
 """If no port is named, a task that listens only on other ports than the running one is ready after this time (s)."""
 _LOST = (HTTPStatus.BAD_REQUEST, HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
 """A check that has succeeded must not get these. Other statuses may come from a new login."""
 _STATUS_LINE = re.compile(rb"HTTP/\d\.\d (\d{3})")
-_SETTINGS_FRAME = re.compile(rb"...\x04\x00{5}", re.DOTALL)
-"""The header of the first frame of a server in HTTP/2, such as one for gRPC."""
 
 
 class ReadinessCheck:
@@ -71,28 +60,13 @@ class ReadinessCheck:
         self._udp_ports = udp_ports if len(udp_ports) <= MAX_OPEN_PORTS else frozenset()
         """The published ones. A media server opens those of a large range only during calls."""
         self._awaited_udp = sorted(self._udp_ports.intersection(self._peers.udp_ports))
-        reported = task.status.readiness or Readiness()  # to an earlier daemon
-        self._protocols = {**self._peers.protocols, **reported.protocols}
-        self._asked: set[int] = set()
         self.latest = Readiness(port=min(self._routes or self._awaited or self._awaited_udp, default=0))
         self._other_port_since: float | None = None
-        self._own_request = (0, -math.inf)
-        """The port and the time of the last request to this task for a lasting connection."""
 
     @property
     def holds_task(self) -> bool:
         """Whether the task must wait."""
         return self._awaits_tcp or bool(self._awaited_udp)
-
-    def suspected_cause(self) -> str:
-        """Return why the running task may have ended just now; empty unless it has just got a request."""
-        port, sent_at = self._own_request
-        if time.monotonic() > sent_at + _CRASH_TIME:
-            return ""
-        return (
-            f"it ended right after its node had sent `HEAD /` to port {port}. To prevent that request, write an "
-            "`order` in `deploy.update_config`, and add a health check"
-        )
 
     async def until_ready(self, report: Callable[[Readiness], None]) -> None:
         """Return when the task is ready. Meanwhile, call `report` when the reason has changed."""
@@ -111,7 +85,6 @@ class ReadinessCheck:
     async def watch(self, known: Readiness, age: float, report: Callable[[Readiness], None]) -> None:
         """Report what a running task shows beyond `known`. `age` is the time (s) since the task's start."""
         self.latest = known
-        self._protocols |= known.protocols
         async with asyncio.TaskGroup() as group:
             group.create_task(self._watch_tcp(age, report))
             group.create_task(self._watch_udp(age, report))
@@ -121,7 +94,7 @@ class ReadinessCheck:
         sockets = await asyncio.to_thread(listeners_of, self._pid) or ()
         found = ready.of_sockets(self._task, sockets, [port] if port else self._awaited, self._through_ingress)
         udp_ports = [port for port, state in (await self._udp_states()).items() if state.state is ReadyState.READY]
-        return self._with_protocols(replace(found, udp_ports=tuple(udp_ports)))
+        return replace(found, udp_ports=tuple(udp_ports))
 
     async def _udp_states(self) -> dict[int, Readiness]:
         """Return the readiness of each published UDP port."""
@@ -140,8 +113,6 @@ class ReadinessCheck:
     async def _watch_tcp(self, age: float, report: Callable[[Readiness], None]) -> None:
         if not self._is_settled(self.latest) and (found := await self._first(self._is_settled, age)):
             self._update(replace(found, udp_ports=self.latest.udp_ports or found.udp_ports), report)
-        if self._peers.watches_connections and self.latest.open_ports:
-            await self._watch_connections(report)
 
     async def _watch_udp(self, age: float, report: Callable[[Readiness], None]) -> None:
         if not self._udp_ports or self.latest.udp_ports:
@@ -162,31 +133,10 @@ class ReadinessCheck:
             await asyncio.sleep(_pause(age, _LONGEST_WATCH_PAUSE))
         return None
 
-    async def _watch_connections(self, report: Callable[[Readiness], None]) -> None:
-        """Keep reporting the ports without HTTP on which clients stay connected."""
-        connections = LastingConnections(self.latest.lasting_ports, time.monotonic())
-        while True:
-            lasting = connections.ports(await asyncio.to_thread(connections_of, self._pid), time.monotonic())
-            ports = [port for port in lasting if port not in STATELESS_PORTS][:MAX_OPEN_PORTS]
-            for port in filter(self._may_ask, ports):
-                self._protocols[port] = Speaks.OTHER
-                # The port counts during the request. If the task crashes on it, the next one sends none.
-                self._update(replace(self.latest, lasting_ports=self._without_http(ports)), report)
-                self._own_request = (port, time.monotonic())
-                await self._ask(self._own_address(port), port, _PEER_TIMEOUT)
-            self._update(replace(self.latest, lasting_ports=self._without_http(ports)), report)
-            await asyncio.sleep(LASTING)
-
-    def _without_http(self, ports: Iterable[int]) -> tuple[int, ...]:
-        return tuple(port for port in ports if self._protocols.get(port, Speaks.OTHER) == Speaks.OTHER)
-
     def _update(self, found: Readiness, report: Callable[[Readiness], None]) -> None:
-        if (found := self._with_protocols(found)) != self.latest:
+        if found != self.latest:
             self.latest = found
             report(found)
-
-    def _with_protocols(self, found: Readiness) -> Readiness:
-        return replace(found, protocols=dict(self._protocols))
 
     async def _keep_reporting(self, report: Callable[[Readiness], None]) -> None:
         reported, pause = None, _FIRST_REPORT
@@ -200,26 +150,11 @@ class ReadinessCheck:
         if not self._awaits_tcp:
             return await self.of_sockets()
         if not self._routes:
-            return await self._check_ports()
+            found = await self.of_sockets()
+            return found if found.state is ReadyState.READY else self._with_moved_port(found)
         for route in self._routes.values():
             if (found := await self._check_route(route)).state is not ReadyState.READY:
                 break
-        return found
-
-    async def _check_ports(self) -> Readiness:
-        """Check that the task listens, and that it responds to HTTP on each port on which another task does."""
-        found = await self.of_sockets()
-        if found.state is not ReadyState.READY:
-            return self._with_moved_port(found)
-        for port in sorted(self._awaited.intersection(found.open_ports)):
-            # Stop-first services, such as databases, have no task that keeps running.
-            if self._peers.keeps_running and not self._peers.is_probed and self._may_ask(port):
-                await self._ask(self._peers.address, port, _PROBE_TIMEOUT)
-                found = self._with_protocols(found)
-            if self._protocols.get(port) == Speaks.HTTP:
-                response = await self._check_response(_plain_route(port), replace(found, port=port))
-                if response.state is not ReadyState.READY:
-                    return response
         return found
 
     def _with_moved_port(self, found: Readiness) -> Readiness:
@@ -230,22 +165,6 @@ class ReadinessCheck:
         if time.monotonic() < self._other_port_since + _OTHER_PORT_TIME:
             return found
         return replace(found, state=ReadyState.READY, port=found.open_ports[0], address="")
-
-    def _may_ask(self, port: int) -> bool:
-        is_known = port in NOT_HTTP or port in self._protocols or port in self._asked
-        return not is_known and len(self._protocols) < MAX_OPEN_PORTS
-
-    async def _ask(self, address: str, port: int, timeout: float) -> None:
-        """Send one request, and note the port's protocol. A port that accepts no connection has shown none."""
-        self._asked.add(port)
-        route = _plain_route(port)
-        with suppress(OSError, FailedPrecondition, asyncio.IncompleteReadError):
-            async with asyncio.timeout(timeout):
-                reader, writer = await self._connect(address, route, route.host)
-                self._protocols[port] = Speaks.OTHER
-                with closing(writer):
-                    writer.write(_http_request("HEAD", route, route.host))
-                    self._protocols[port] = _protocol_of(await reader.readexactly(len("HTTP/1.1 ")))
 
     async def _check_route(self, route: Route) -> Readiness:
         found = await self.of_sockets(route.port)
@@ -258,7 +177,8 @@ class ReadinessCheck:
         silent = replace(found, state=ReadyState.NO_RESPONSE)
         if self.latest.state is not ReadyState.SERVER_ERROR:
             self.latest = silent  # a server that loads its application holds the request
-        status = await self._status(self._own_address(route.port), route, _RESPONSE_TIMEOUT)
+        address = ready.ingress_address(self._task) or "127.0.0.1"
+        status = await self._status(address, route, _RESPONSE_TIMEOUT)
         if status is None:
             return silent
         if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
@@ -273,12 +193,6 @@ class ReadinessCheck:
 
     async def _peer_status(self, route: Route) -> int | None:
         return await self._status(self._peers.address, route, _PEER_TIMEOUT) if self._peers.address else None
-
-    def _own_address(self, port: int) -> str:
-        """Return the task's address at which the port's clients arrive."""
-        if port in self._through_ingress or not self._task.addresses:
-            return ready.ingress_address(self._task) or "127.0.0.1"
-        return self._task.addresses[0].address.partition("/")[0]
 
     async def _is_error_usual(self, route: Route) -> bool:
         """Return whether an older task responds with a server error too, or if none responds to a restart."""
@@ -314,17 +228,6 @@ class ReadinessCheck:
                 context = _without_verification()
                 return await asyncio.open_connection(sock=sock.dup(), ssl=context, server_hostname=host)
             return await asyncio.open_connection(sock=sock.dup())
-
-
-def _plain_route(port: int) -> Route:
-    return Route(host="localhost", port=port, tls=OFF)
-
-
-def _protocol_of(start: bytes) -> Speaks:
-    """Return the protocol of a response by its first nine bytes."""
-    if start.startswith(b"HTTP/"):
-        return Speaks.HTTP
-    return Speaks.HTTP_2 if _SETTINGS_FRAME.match(start) else Speaks.OTHER
 
 
 def _http_request(method: str, route: Route, host: str) -> bytes:

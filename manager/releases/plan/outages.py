@@ -7,7 +7,7 @@ from typing import NamedTuple
 from core.model import Release, ServiceSpec, Task, TaskState
 from core.model.releases import ReleaseResult, UpdatePlan
 from core.settings.gaps import Exposure, Exposures, gaps_between, sites_of
-from core.settings.releases import ORDER_KEY
+from core.settings.releases import ORDER_KEY, REPLICAS_KEY
 from core.settings.service import settings_of
 from core.units import format_duration
 from manager.releases.plan.changes import GroupChange, main_name
@@ -71,18 +71,12 @@ def _doubtful_ports(view: View, stack: str, wanted: Mapping[str, ServiceSpec]) -
 
 
 def _of_restart(change: GroupChange, plan: UpdatePlan) -> _Outage | None:
-    """Return None if the service has no clients, or is down already."""
+    """Return None if the service has no clients, or is down already. For one replica, the plan's line says it all."""
     spec = change.service.spec
     running = [task for task in change.old_tasks.values() if task.status.state is TaskState.RUNNING]
-    if not running:
+    if plan.key == REPLICAS_KEY or not running or not _has_clients(spec, running):
         return None
-    subject = _subject(change.view, spec)
-    if plan.key == "expose" and _may_listen_unseen(spec, running):
-        why = "its tasks are from before the policy `safe`, and have not reported their ports"
-        return _Outage(
-            f"{subject}, this once", [Obstacle(why, "expose", "If it listens on one, name it under `expose`")]
-        )
-    return _Outage(subject, _obstacles(change, plan)) if _has_clients(spec, running) else None
+    return _Outage(_subject(change.view, spec), _obstacles(change, plan))
 
 
 def _subject(view: View, spec: ServiceSpec) -> str:
@@ -104,15 +98,9 @@ def _obstacles(change: GroupChange, plan: UpdatePlan) -> list[Obstacle]:
     if plan.lacks_room:
         return [Obstacle(plan.why, plan.key, f"Add a node, or lower `{plan.key}`")]
     obstacles = list(dict.fromkeys(obstacles_of(change)))
-    if any(item.is_stateful and not item.advice for item in obstacles):  # no setting lets a database run twice
+    if any(item.is_stateful or item.key == REPLICAS_KEY for item in obstacles):  # its outage is no mistake
         return [obstacles[0]._replace(advice="")]
-    # That a service with a volume is also a database needs no line. Nor should a database be told to name its port.
-    return [item for item in obstacles if item.is_stateful == obstacles[0].is_stateful]
-
-
-def _may_listen_unseen(spec: ServiceSpec, running: Sequence[Task]) -> bool:
-    """Return whether the service would get a switch if its tasks had reported an open port, but they report nothing."""
-    return settings_of(spec).updates.switch and all(task.status.readiness is None for task in running)
+    return obstacles
 
 
 def _has_clients(spec: ServiceSpec, running: Sequence[Task]) -> bool:

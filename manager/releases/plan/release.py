@@ -8,7 +8,6 @@ from typing import NamedTuple
 from core.docker.images import images_of
 from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, ServiceRefused
 from core.model import DependencyCondition, Release, ReleasedService, ReleaseRequest, ReleaseWatch, Service, ServiceSpec
-from core.model.releases import ReleaseOptions
 from core.model.secrets_and_configs import R, key_of, name_of, noun_of, references_of, referring_to
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, FOR_DATA, Action, Revert, Spared, State
@@ -76,7 +75,7 @@ def plan_release(view: View, request: ReleaseRequest, memory: MemoryUse) -> Rele
     release = Release(
         stack=request.stack,
         number=releases[0].number + 1 if releases else 1,
-        options=_options_of(request, versions),
+        options=replace(request.options, may_stop_first=_without_order(request, goal, versions, plan.wanted)),
         services=(*in_order(view, changed, plan.wanted, request.options.is_safe), *plan.kept),
         specs=packed(Specs(plan.wanted, plan.earlier)),
         has_specs=True,
@@ -92,11 +91,15 @@ def plan_release(view: View, request: ReleaseRequest, memory: MemoryUse) -> Rele
     return with_plans(view, release, memory) if watch is not None else release
 
 
-def _options_of(request: ReleaseRequest, versions: Sequence[Release]) -> ReleaseOptions:
-    """Return the request's options. A rollback or restart has no files, so those of the last deployment count."""
-    if versions and (request.is_rollback or request.options.is_restart):
-        return replace(request.options, may_stop_first=versions[0].options.may_stop_first)
-    return request.options
+def _without_order(
+    request: ReleaseRequest, goal: _Goal, versions: Sequence[Release], names: Collection[str]
+) -> tuple[str, ...]:
+    """Return those of `names` whose files state no order. Earlier files count for services that the request lacks."""
+    earlier = [*versions[:1], *(item for item in versions if item.number == goal.rollback_to)]
+    found = {name for release in earlier for name in release.options.may_stop_first}
+    found -= {item.spec.name for item in request.services}
+    found.update(request.options.may_stop_first)
+    return tuple(sorted(found.intersection(names)))
 
 
 class _Plan:

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from core.clock import SECOND
 from core.model import Release, ReleaseCause, ReleaseWatch
 from core.model.requests import OUTCOME_TEXTS, RequestOutcome
-from core.settings.releases import Cause, Progress, Revert, State
+from core.settings.releases import REPLICAS_KEY, Cause, Progress, Revert, State
 from manager.releases.judge.exposure import Exposure, exposure_of, has_all_servers, judges_routes
 from manager.releases.judge.service import end_of_timeout, is_past_timeout
 from manager.releases.outgoing import outgoing_tasks
@@ -134,8 +134,11 @@ class Watches:
     ) -> None:
         """Begin the watches of the routes that have just become exposed."""
         services = services_of(view, release.stack)
-        follows_outage = any(standing.was_down for standing in standings.values())
+        restarted = {name for name, standing in standings.items() if standing.was_down}
+        single = {item.name for item in release.services if item.plan and item.plan.key == REPLICAS_KEY}
         for name in sorted(state.exposure.services):
+            # A server without data has nothing to recover from after its own restart.
+            follows_outage = bool(restarted - (single & {name}))
             # After a stop-first update, a revert would only begin the warm-up again.
             was_down = standings[name].was_down if name in standings else follows_outage
             warm_up_until = max(now + _LONGEST_WARM_UP, end_of_timeout(release)) if was_down else 0

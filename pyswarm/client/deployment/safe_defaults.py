@@ -74,9 +74,13 @@ def _start_first(spec: api.ServiceSpec) -> None:
 
 
 def without_order(stack: Stack, name: str) -> list[str]:
-    """Return the names of the services whose files leave the order of their updates and rollbacks to pyswarm."""
-    stated = {service_name(name, key): _stated(table) for key, table in stack.services.items()}
-    return [name for name, update in stated.items() if not (update["Order"] or update["RollbackOrder"])]
+    """Return the names of the services whose files have no order for updates, and no start-first for rollbacks."""
+    found = []
+    for key, table in stack.services.items():
+        rollback = Section(table, "").section("deploy").section("rollback_config")
+        if not _stated(table)["Order"] and rollback.text("order") != _START_FIRST:
+            found.append(service_name(name, key))
+    return found
 
 
 def _with_dependents(services: Sequence[api.ServiceSpec]) -> set[str]:

@@ -16,7 +16,7 @@ from pyswarm.client.hazards import hazards_of, hazards_read, report
 from pyswarm.client.lookups import filters_for, network_names
 from pyswarm.client.reads import Read
 from pyswarm.client.stopping import is_job
-from pyswarm.client.texts.plans import MAY_BE_KILLED, Plans, plans_of, request_notes, runs_twice
+from pyswarm.client.texts.plans import MAY_BE_KILLED, Plans, plans_of, runs_twice
 from pyswarm.client.workloads import main_of
 from pyswarm.common import api
 from pyswarm.common.references import NOUNS
@@ -52,8 +52,6 @@ def warn_of_deployment(
         replaced = [spec for name, spec in specs.items() if "Method" in plans.get(name, {})]
     _warn_of_edits(client, desired, existing, replaced, options, reporter)
     unannounced = announce(specs, replaced, tried, options, reporter)
-    for note in request_notes(tried.get("Release") if tried and plans else None, specs):
-        reporter.warn(note)
     warn_of_data(client, [*replaced, *others], plans, unannounced, reporter)
     warn_of_moves(tried, reporter)
 

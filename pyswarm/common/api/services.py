@@ -132,7 +132,6 @@ class Readiness(TypedDict, total=False):
     Address: str
     Status: int
     OpenPorts: list[int]
-    LastingPorts: list[int]
     UDPPorts: list[int]
     IsUDP: bool
 
@@ -231,8 +230,6 @@ class ReleaseProgress(TypedDict, total=False):
     WaitsFor: list[str]
     Switched: bool
     Pools: str
-    RepeatsPlan: bool
-    """In the response that stores a release: whether the service's last successful update had the same plan."""
     Findings: list[Finding]
 
 

@@ -77,7 +77,6 @@ def _show_readiness(found: Readiness) -> api.Readiness:
         Address=found.address,
         Status=found.http_status,
         OpenPorts=list(found.open_ports),
-        LastingPorts=list(found.lasting_ports),
         UDPPorts=list(found.udp_ports),
         IsUDP=found.is_udp,
     )

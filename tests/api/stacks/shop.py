@@ -13,7 +13,8 @@ from tests.support.memory.memory_cluster import START, MemoryCluster
 from tests.support.waiting import eventually
 
 AFTER_MIGRATION = {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}
-LONG_WATCH = {"expose": [80], "deploy": {"update_config": {"monitor": "1h"}, "rollback_config": {"monitor": "1h"}}}
+_LONG_SWITCH = {"order": "start-first", "monitor": "1h"}
+LONG_WATCH = {"expose": [80], "deploy": {"update_config": _LONG_SWITCH, "rollback_config": _LONG_SWITCH}}
 """This cluster does not advance its clock for a switch, so the watch lasts until `end_watch`."""
 
 

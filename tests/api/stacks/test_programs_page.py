@@ -57,23 +57,6 @@ async def test_update_has_the_promised_method(stack, program: str):
     assert await planned_method(stack, EXAMPLES[program]) == promised_method(program)
 
 
-async def test_order_of_updates_also_holds_in_a_rollback(stack, pyswarm: PyswarmCli):
-    await stack("deploy", EXAMPLES["Message brokers"])
-    await stack("deploy", with_new_image(EXAMPLES["Message brokers"]))
-    assert method_in((await pyswarm("stack", "rollback", "--detach", "s")).stdout) == "stop-first"
-
-
-@pytest.mark.parametrize("program", ["Message brokers", "Keycloak"])
-async def test_program_would_run_twice_without_its_order(stack, program: str):
-    assert await planned_method(stack, EXAMPLES[program].partition("    deploy:")[0]) == "switch"
-
-
-@pytest.mark.parametrize("port", [6379, 5672, 9092, 4222, 1883])
-async def test_broker_on_its_usual_port_needs_no_order(stack, port: int):
-    text = EXAMPLES["Message brokers"].partition("    deploy:")[0].replace("8883", str(port))
-    assert await planned_method(stack, text) == "stop-first"
-
-
 async def test_changed_settings_restart_prometheus(stack, tmp_path: Path):
     await stack("deploy", EXAMPLES["Prometheus"])
     (tmp_path / "prometheus.yml").write_text("global: {scrape_interval: 5s}")

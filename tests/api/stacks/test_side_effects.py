@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from core.model import Readiness, ReadyState, Release
+from core.model import Readiness, Release
 from tests.api.stacks.shop import outages
 from tests.support.commands.docker_cli import Result
 from tests.support.commands.pyswarm_cli import PyswarmCli
@@ -23,7 +23,7 @@ secrets: {word: {file: WORD}}
 """
 
 
-async def test_outages_of_restarted_services_are_announced_with_advice(stack, cluster: MemoryCluster):
+async def test_outages_of_restarted_services_are_announced_with_their_reasons(stack, cluster: MemoryCluster):
     first = await stack("deploy", SHOP.replace("%s", "1"))
     assert (first.exit, outages(first)) == (0, [])
     (api,) = (task for task in cluster.tasks.values() if task.service_name == "shop_api")
@@ -34,13 +34,11 @@ async def test_outages_of_restarted_services_are_announced_with_advice(stack, cl
     assert db == "! shop_db is down while it restarts: volume shop_data allows one writer"
     for command in ("plan", "deploy"):
         assert sorted(outages(await stack(command, SHOP.replace("%s", "2")))) == [
-            "! shop_api is down while it restarts: it names no port, so it may be a worker that must not run twice. "
-            "If two of its tasks may run at the same time, add `expose: [9000]`",
+            "! shop_api is down while it restarts: it names no port, so it may be a worker that must not run twice",
             "! shop_cache is down while it restarts: it is a database or queue, and two tasks would have different "
             "data",
             "! shop_web is down while it restarts, and requests to shop.test wait for up to 30s: volume shop_media "
-            "allows one writer. If two tasks may write to it, label it pyswarm.volume.sharing=all (never a database's "
-            "volume)",
+            "allows one writer",
         ]
 
 
@@ -93,30 +91,31 @@ async def test_new_mount_of_another_stack_s_volume_is_refused_unless_it_is_exter
 
 
 async def report_open_port(cluster: MemoryCluster, name: str) -> None:
-    (task,) = (task for task in cluster.tasks.values() if task.service_name == name)
+    task = next(task for task in cluster.tasks.values() if task.service_name == name)
     status = replace(task.status, readiness=Readiness(open_ports=(9000,)))
     await cluster.write(lambda tx: tx.update(replace(task, status=status)))
 
 
-async def test_listening_service_that_another_depends_on_has_no_outage(stack, cluster: MemoryCluster):
-    text = "services: {api: {image: 'api:%s'}, proxy: {image: nginx, depends_on: [api]}}"
+async def test_listening_service_that_another_depends_on_gets_a_switch(stack, cluster: MemoryCluster):
+    text = "services: {api: {image: 'api:%s', deploy: {replicas: 2}}, proxy: {image: nginx, depends_on: [api]}}"
     await stack("deploy", text % 1)
     await report_open_port(cluster, "shop_api")
-    assert outages(await stack("plan", text % 2)) == []
+    assert "shop_api: switch" in (await stack("plan", text % 2)).stdout
     assert (await stack("plan", text % 1)).exit == 0
 
 
 async def test_announcement_has_all_lines_that_avoid_the_outage(stack, cluster: MemoryCluster):
-    text = "services: {php: {image: 'php:%s', volumes: [assets:/a, uploads:/u]%s}}\nvolumes: {assets: %s, uploads: %s}"
-    await stack("deploy", text % (1, "", {}, {}))
-    await report_open_port(cluster, "shop_php")
-    heading, *advice = outages(await stack("plan", text % (2, "", {}, {})))
+    text = (
+        "services: {php: {image: 'php:%s', volumes: [assets:/a, uploads:/u], %s}}\nvolumes: {assets: %s, uploads: %s}"
+    )
+    keys = "expose: [9000], deploy: {update_config: {order: start-first}}"
+    pinned = "{labels: {pyswarm.volume.placement: pin}}"
+    await stack("deploy", text % (1, keys, pinned, pinned))
+    heading, assets, uploads = outages(await stack("plan", text % (2, keys, pinned, pinned)))
     assert heading == "! shop_php is down while it restarts. To avoid this, change each of these:"
-    assert [
-        part in line for part, line in zip(("shop_assets", "shop_uploads", "expose: [9000]"), advice, strict=True)
-    ] == [True] * 3
+    assert ("shop_assets" in assets, "shop_uploads" in uploads, "sharing=all" in uploads) == (True, True, True)
     shared = "{labels: {pyswarm.volume.sharing: all}}"
-    assert outages(await stack("plan", text % (2, ", expose: [9000]", shared, shared))) == []
+    assert outages(await stack("plan", text % (2, keys, shared, shared))) == []
 
 
 @pytest.mark.parametrize(
@@ -173,26 +172,6 @@ async def test_port_of_a_route_is_announced_unless_a_task_has_it_open_or_is_chec
         assert line.startswith("! shop.test leads to port 9001 at once, which no task of shop_web has reported")
 
 
-@pytest.mark.parametrize(
-    ("keys", "is_asked"),
-    [
-        ("expose: [7000]", True),
-        ("expose: [80]", False),
-        ("expose: [7000], healthcheck: {test: 'true'}", False),
-        ("expose: [7000], deploy: {update_config: {order: stop-first}}", False),
-        ("expose: [6379], deploy: {update_config: {order: start-first}}", False),
-        ("x-routes: ['shop.test:7000']", False),
-    ],
-)
-async def test_request_to_a_running_server_without_a_route_is_announced(stack, keys: str, is_asked: bool):
-    text = "services: {game: {image: 'game:%s', %s}}"
-    await stack("deploy", text % (1, keys))
-    for command in ("plan", "deploy"):
-        result = await stack(command, text % (2, keys))
-        assert ("a running task of shop_game may get `HEAD /` on port 7000" in result.stderr) is is_asked
-        assert ("HEAD /" in result.stderr) is is_asked
-
-
 async def test_plan_says_which_service_cannot_be_pruned_last(pyswarm: PyswarmCli, stack):
     text = "services: {%s: {image: postgres, volumes: [data:/data]}, %s: {image: web}}\nvolumes: {data: {}}"
     await stack("deploy", text % ("db", "web"))
@@ -214,14 +193,3 @@ async def test_port_that_moves_between_two_services_is_announced_also_by_a_rollb
     await deploy("proxy")
     assert "! port 8080 is down until shop_web is ready" in (await deploy("web")).stderr
     assert "! port 8080 is down until shop_proxy is ready" in (await pyswarm("stack", "rollback", "-d", "shop")).stderr
-
-
-async def test_first_safe_update_of_a_backend_with_unknown_ports_is_announced(stack, cluster: MemoryCluster):
-    text = "services: {proxy: {image: nginx, depends_on: [api]}, api: {image: 'api:%s'}}"
-    await stack("deploy", text % 1, policy="swarm")
-    (line,) = outages(await stack("plan", text % 2))
-    assert line.startswith("! shop_api is down while it restarts, this once")
-    (api,) = (task for task in cluster.tasks.values() if task.service_name == "shop_api")
-    status = replace(api.status, readiness=Readiness(ReadyState.NOT_LISTENING))
-    await cluster.write(lambda tx: tx.update(replace(api, status=status)))
-    assert outages(await stack("plan", text % 2)) == []

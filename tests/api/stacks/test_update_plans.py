@@ -1,12 +1,13 @@
 """What commands show of the leader's plan for a release, and of the reasons for its stops."""
 
 import json
+import re
 
 import pytest
 
 from core.model import TaskState, TaskStatus
 from manager.scheduler.memory import MemoryUse
-from pyswarm.client.texts.plans import BOTH_RUN, plan_lines
+from pyswarm.client.texts.plans import plan_lines
 from tests.api.stacks.shop import outages
 from tests.support.commands.docker_cli import Result
 from tests.support.commands.pyswarm_cli import PyswarmCli
@@ -22,10 +23,11 @@ volumes: {data: {}}
 LINES = [
     "shop_db: stop-first, because volume shop_data allows one writer (pyswarm.volume.sharing); waits for its image "
     "before the stop",
-    "shop_web: switch, because it is a server that may run twice (pyswarm.update.switch); waits for shop_db; "
-    "old and new tasks run at the same time: if they must not, as with a scheduler, write `order: stop-first`",
+    "shop_web: stop-first, because it has one replica (two replicas or `order: start-first` give a switch); waits for "
+    "shop_db, its image before the stop",
 ]
-WITHOUT_ADVICE = [line.removesuffix(f"; {BOTH_RUN}") for line in LINES]
+AUTOSCALED = {"pyswarm.autoscale": "1-2", "pyswarm.autoscale.cpu": "1"}
+"""With these labels, one replica may run twice although the file has no order."""
 
 
 def methods(result: Result) -> list[str]:
@@ -41,35 +43,38 @@ async def test_all_commands_print_the_same_plan_and_the_outage_once(stack, pyswa
     results = [await stack(command, SHOP % (2, 2)) for command in ("plan", "deploy")]
     results += [await pyswarm("stack", command, "--detach", "shop") for command in ("rollback", "restart")]
     for result in results:
-        assert [line.removesuffix(f"; {BOTH_RUN}") for line in methods(result)] == WITHOUT_ADVICE
-        assert result.stderr.count("shop_db is down while it restarts") == 1
+        assert methods(result) == LINES
+        assert re.findall(r"(\w+) is down while it restarts", result.stderr) == ["shop_db"]
 
 
-async def test_advice_is_given_again_only_by_plan_and_for_another_method(stack, cluster: MemoryCluster):
-    async def is_advised(command: str, text: str) -> bool:
-        (line,) = methods(await stack(command, text))
-        cluster.clock.advance(HOUR)
-        await cluster.run(f"ends-the-watch-{cluster.clock.now()}")
-        return BOTH_RUN in line
+@pytest.mark.parametrize(
+    ("deploy", "method"),
+    [
+        ({}, "stop-first"),
+        ({"rollback_config": {"order": "stop-first"}}, "stop-first"),
+        ({"replicas": 2}, "switch"),
+        ({"update_config": {"order": "start-first"}}, "switch"),
+    ],
+)
+async def test_one_replica_gets_a_switch_only_if_its_file_says_so(stack, deploy: dict, method: str):
+    await stack("deploy", web(1, **deploy))
+    (line,) = methods(await stack("plan", web(2, **deploy)))
+    assert line.startswith(f"shop_web: {method}, because")
 
-    await stack("deploy", web(1))
-    assert await is_advised("deploy", web(2))
-    assert await is_advised("plan", web(3))
-    assert not await is_advised("deploy", web(3))
-    assert await is_advised("deploy", web(4, update_config={"failure_action": "continue"}))
 
-
-WRITER = "services: {web: {image: 'web:%d', volumes: [data:/data], %s}}\nvolumes: {data: {}}"
+WRITER = "services: {web: {image: 'web:%d', volumes: [data:/data], %s}}\n"
+WRITER += "volumes: {data: {labels: {pyswarm.volume.placement: pin}}}"
 
 
 async def test_advice_about_an_outage_is_repeated_only_by_plan(stack, cluster: MemoryCluster):
     async def announced(command: str, version: int) -> str:
-        (line,) = outages(await stack(command, WRITER % (version, "expose: [80]")))
+        (line,) = outages(await stack(command, WRITER % (version, keys)))
         cluster.clock.advance(HOUR)
         await cluster.run(f"ends-the-watch-{cluster.clock.now()}")
         return line
 
-    await stack("deploy", WRITER % (1, "expose: [80]"))
+    keys = "expose: [80], deploy: {update_config: {order: start-first}}"
+    await stack("deploy", WRITER % (1, keys))
     first = await announced("deploy", 2)
     assert "sharing=all" in first
     assert await announced("plan", 3) == first
@@ -131,10 +136,11 @@ async def test_unplaceable_task_is_a_warning(stack):
 async def test_lack_of_room_is_an_outage_unless_the_file_has_an_order(stack, cluster: MemoryCluster):
     (node,) = cluster.nodes.values()
     resources = {"reservations": {"cpus": str(node.description.resources.nano_cpus / 10**9)}}
-    await stack("deploy", web(1, resources=resources))
-    start_first = await stack("plan", web(2, resources=resources, update_config={"order": "start-first"}))
+    deploy = {"resources": resources, "labels": AUTOSCALED}
+    await stack("deploy", web(1, **deploy))
+    start_first = await stack("plan", web(2, update_config={"order": "start-first"}, **deploy))
     assert outages(start_first) == ["! no node has room for a new task of shop_web"]
-    assert outages(await stack("deploy", web(2, resources=resources))) == [
+    assert outages(await stack("deploy", web(2, **deploy))) == [
         "! shop_web is down while it restarts: the nodes have no room for one more task. Add a node, or lower "
         "`deploy.resources.reservations`"
     ]
@@ -155,7 +161,7 @@ async def test_line_names_backups_and_room():
     plan = {"Method": "batches", "Why": "it has sidecars", "Awaits": ["db"], "Follows": ["db", "api"]}
     release = {"Services": [{"Name": "web", "Plan": plan}], "Backups": [{"Volume": "data"}]}
     assert list(plan_lines(release)) == [
-        f"web: batches, because it has sidecars; waits for the backup of data, db, room from api; {BOTH_RUN}"
+        "web: batches, because it has sidecars; waits for the backup of data, db, room from api"
     ]
 
 
@@ -164,7 +170,7 @@ async def test_history_and_explanations_show_the_stored_stop_reason(stack, pyswa
     await stack("deploy", web(1, placement={"constraints": ["node.labels.old!=yes"]}))
     (old,) = cluster.tasks.values()
     changed = await pyswarm("node", "update", "--label-add", "old=yes", old.node_id)
-    assert "move to other nodes" in changed.stderr
+    assert "down for a moment" in changed.stderr
     for command in (
         ("service", "history", "--since=1", "shop_web"),
         ("service", "explain", "shop_web"),
@@ -176,7 +182,7 @@ async def test_history_and_explanations_show_the_stored_stop_reason(stack, pyswa
 @pytest.mark.parametrize(
     ("deploy", "method", "warning"),
     [
-        ({}, "stop-first", "! shop_web is down while it restarts: "),
+        ({"labels": AUTOSCALED}, "stop-first", "! shop_web is down while it restarts: "),
         ({"update_config": {"order": "start-first"}}, "batches", "! shop_web: a new task may be killed for memory"),
     ],
 )

@@ -26,7 +26,7 @@ from typing import Any
 
 from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.images import build_images, load_images
-from tests.support.lab.shop import HOST
+from tests.support.lab.shop import HOST, switching
 from tests.support.system.apt import CACHE, locked
 
 SERVERS, TOMCAT, GRPCIO, PROMETHEUS = (
@@ -53,13 +53,14 @@ def tomcat(version: str, starts: bool = True, **route: str) -> dict[str, Any]:
     Without `starts`, the application lacks a class. Tomcat then runs on, and responds to everything with 404.
     """
     environment = {"VERSION": version} | ({} if starts else {"FILTER": "shop.Coupons"})
-    return {"image": "tomcat", "environment": environment, "x-routes": [{"host": HOST, "port": 8080, **route}]}
+    routes = [{"host": HOST, "port": 8080, **route}]
+    return switching({"image": "tomcat", "environment": environment, "x-routes": routes})
 
 
 def grpc_server(version: str, broken: Sequence[str] = ()) -> dict[str, Any]:
     """Return a service whose methods `Browse` and `Order` respond with `version`. The `broken` ones give UNKNOWN."""
     environment = {"VERSION": version, "BROKEN": ",".join(broken)}
-    return {"image": "grpcio", "environment": environment, "expose": [_GRPC_PORT]}
+    return switching({"image": "grpcio", "environment": environment, "expose": [_GRPC_PORT]})
 
 
 def grpc_front(backend: str) -> dict[str, Any]:
@@ -96,7 +97,8 @@ def nextjs(build: str, **environment: str) -> dict[str, Any]:
     The builds are `v1`, `v2` and `v2-without-scripts`. The variable BROKEN lists the pages that give 500.
     """
     route = {"host": HOST, "port": 3000}
-    return {"image": "nextjs", "working_dir": f"/builds/{build}", "environment": environment, "x-routes": [route]}
+    service = {"image": "nextjs", "working_dir": f"/builds/{build}", "environment": environment, "x-routes": [route]}
+    return switching(service)
 
 
 @locked("nextjs-builds")

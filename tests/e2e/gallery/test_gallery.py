@@ -1,4 +1,4 @@
-"""Stacks of real servers meet good and bad releases under a visitor. Their files have nothing for pyswarm but a route.
+"""Stacks of real servers meet good and bad releases under a visitor. Their files have a route, and start first.
 
 The selected cases run in the background on one cluster, PYSWARM_GALLERY_STACKS at a time, each with its own stack.
 """

@@ -42,7 +42,7 @@ def web(version: str, bug: str = "", host: str = HOST, replicas: int = 1) -> dic
         "command": ["python3", "-c", Path(__file__).with_name("faulty_server.py").read_text()],
         "environment": {"VERSION": version, "BUG": bug},
         "stop_grace_period": "1s",
-        "deploy": {"replicas": replicas},
+        "deploy": {"replicas": replicas, "update_config": {"order": "start-first"}},
         "x-routes": [{"host": host, "port": 8000}],
     }
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from tests.support.lab.cluster import Cluster
-from tests.support.lab.shop import HOST, Requests, Shop, safe_cluster, script, steady_requests
+from tests.support.lab.shop import HOST, Requests, Shop, safe_cluster, script, steady_requests, switching
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
@@ -65,7 +65,7 @@ def test_switch_back_to_a_running_task_brings_back_its_page(shop: Shop) -> None:
         (shop.folder / "Dockerfile").write_text(DOCKERFILE.format(version))
         app = script(command, build=".", volumes=["shared:/assets"], ports=["8104:80"], init=True)
         del app["image"]
-        shop.deploy({"app": app}, volumes={"shared": {"labels": labels}}, exit_code=exit_code)
+        shop.deploy({"app": switching(app)}, volumes={"shared": {"labels": labels}}, exit_code=exit_code)
 
     deploy(1, "exec httpd -f -h /assets", exit_code=0)
     old = shop.running("app")
@@ -81,7 +81,7 @@ def server_of_assets(shop: Shop, version: int, monitor: str, **keys: Any) -> dic
     deploy = {"update_config": {"monitor": monitor}}
     app = script("exec httpd -f -h /assets", build=".", init=True, deploy=deploy, **keys)
     del app["image"]
-    return app
+    return switching(app)
 
 
 @pytest.mark.parametrize("new_name", ["app", "renamed"])

@@ -13,7 +13,7 @@ from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
 from tests.support.lab.cluster_actions import add_target
 from tests.support.lab.engine_log import EngineLog, recording
 from tests.support.lab.host_registry import registry_on
-from tests.support.lab.shop import SERVE, Shop, script, web
+from tests.support.lab.shop import SERVE, Shop, script, switching, web
 from tests.support.lab.stored_images import runnable
 from tests.support.lab.volumes import containers_of, node_of, volumes
 from tests.support.waiting import wait_for
@@ -114,10 +114,11 @@ def test_deployment_during_a_watch_sends_no_visitor_back(shop: Shop) -> None:
     shop.deploy({"web": web("1", init=True, deploy=SHORT_WATCH)})
     with shop.requests() as requests:
         requests.wait_for("1")
-        shop.deploy({"web": web("2", init=True, deploy={"update_config": {"monitor": "5m"}})}, "--detach")
+        watched = web("2", init=True, deploy={"update_config": {"monitor": "5m"}})
+        shop.deploy({"web": switching(watched)}, "--detach")
         requests.wait_for("2")
         assert shop.releases()[0]["State"] == "running"
-        shop.deploy({"web": web("3", f"sleep 3; {SERVE}", init=True, deploy=SHORT_WATCH)})
+        shop.deploy({"web": switching(web("3", f"sleep 3; {SERVE}", init=True, deploy=SHORT_WATCH))})
         requests.wait_for("3")
     assert requests.sequence == ["1", "2", "3"]
     assert requests.failures == []

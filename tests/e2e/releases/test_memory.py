@@ -17,6 +17,8 @@ pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 with_each_executor = pytest.mark.parametrize("node", ["m1", "w1"], ids=["docker", "native"])
 _HOLD = f"mkfifo /held; (head -c 1 >/dev/null; {SERVE}) </held & exec dd if=/dev/zero of=/held bs=600M count=1"
 _LIMIT = 1000 << 20
+_MAY_RUN_TWICE = {"x-autoscale": {"replicas": "1-2", "cpu": "100"}}
+"""It never needs a second replica. Unlike `order: start-first`, this leaves the order to the plan."""
 
 
 @pytest.fixture(scope="module")
@@ -35,7 +37,7 @@ def shop(cluster: Cluster, tmp_path: Path) -> Iterator[Shop]:
 def large(version: str, node: str = "", **update: str) -> dict[str, Any]:
     constraints = [f"node.hostname=={node}"] if node else []
     deploy = {"placement": {"constraints": constraints}, "update_config": {"monitor": "2s", **update}}
-    return {"web": web(version, _HOLD, deploy=deploy)}
+    return {"web": web(version, _HOLD, deploy=deploy) | _MAY_RUN_TWICE}
 
 
 def scores_on(host: Host) -> list[int]:

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.lab.cluster import Cluster, new_hosts
-from tests.support.lab.shop import HOST, SERVE, Shop, script, steady_requests, web
+from tests.support.lab.shop import HOST, SERVE, Shop, script, steady_requests, switching, web
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
@@ -41,11 +41,11 @@ def test_release_without_scripts_is_reverted_if_strict_and_else_a_finding_until_
     with steady_requests(address) as pages, steady_requests(address, path=_SCRIPT) as scripts:
         for _ in range(10):
             scripts.wait_for("script")
-        output = shop.deploy({"web": web("3")}, "--strict", exit_code=1)
+        output = shop.deploy({"web": switching(web("3"))}, "--strict", exit_code=1)
         assert ("the release is strict" in output, f"GET {_SCRIPT}" in output) == (True, True)
         pages.wait_for("2")
 
-        assert "but paths became worse" in shop.deploy({"web": web("3")})
+        assert "but paths became worse" in shop.deploy({"web": switching(web("3"))})
         assert shop.releases()[0]["State"] == "succeeded"
         assert _FINDING in shop.cluster.pyswarm("m1", "explain")
 

@@ -1,6 +1,5 @@
 """Updates of services that start slowly or use their ports in unusual ways. The files have no health check."""
 
-import socket
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -9,7 +8,7 @@ import pytest
 
 from tests.support.lab.cluster import Cluster
 from tests.support.lab.images import build_images, load_images
-from tests.support.lab.shop import SERVE, Shop, cgi, safe_cluster, script, steady_requests, web
+from tests.support.lab.shop import SERVE, Shop, cgi, safe_cluster, script, steady_requests, switching, web
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
@@ -47,7 +46,7 @@ def test_gunicorn_that_loads_for_20_seconds_fails_no_request(shop: Shop) -> None
 
     def gunicorn(version: str, deploy: dict[str, Any]) -> dict[str, Any]:
         service = web(version, "exec gunicorn --bind 0.0.0.0:80 --timeout 90 slow", build=".", deploy=deploy)
-        return {"web": {key: value for key, value in service.items() if key != "image"}}
+        return {"web": {key: value for key, value in switching(service).items() if key != "image"}}
 
     shop.deploy(gunicorn("1", on("m1")))
     with shop.requests() as requests:
@@ -63,12 +62,12 @@ def test_slow_server_with_a_published_port_fails_no_request_in_updates_and_a_sca
     shop.wait_until_open("web")
     with steady_requests(shop.cluster.host("m1").address, 8080, host="") as requests:
         for version, deploy in (("2", on("m1")), ("3", on("w1")), ("3", on("w1", 3))):
-            shop.deploy({"web": web(version, SLOW, ports=["8080:80"], deploy=deploy)})
+            shop.deploy({"web": switching(web(version, SLOW, ports=["8080:80"], deploy=deploy))})
             requests.wait_for(version)
     assert requests.failures == []
 
 
-def test_advice_to_expose_a_port_behind_a_proxy_ends_its_outages(shop: Shop) -> None:
+def test_backend_behind_a_proxy_has_no_outage_once_it_starts_first(shop: Shop) -> None:
     proxy = web(
         "proxy", cgi('body=$(wget -qO- http://app/) && echo Status: 200 OK || echo Status: 502 X; echo; echo "$body"')
     )
@@ -76,8 +75,8 @@ def test_advice_to_expose_a_port_behind_a_proxy_ends_its_outages(shop: Shop) -> 
     shop.wait_until_open("app")
     services = {"web": proxy, "app": script(SLOW, environment={"VERSION": "2"})}
     shop.write(services)
-    assert "add `expose: [80]`" in shop.run("plan", "--resolve-image=never", "shop", exit_code=2)
-    services["app"]["expose"] = [80]
+    assert "! shop_app is down while it restarts" in shop.run("plan", "--resolve-image=never", "shop", exit_code=2)
+    services["app"] = switching(services["app"] | {"expose": [80]})
     with shop.requests() as requests:
         assert "!" not in shop.deploy(services)
         requests.wait_for("2")
@@ -102,48 +101,17 @@ def test_unused_ports_and_peers_that_need_each_other_block_no_deployment(shop: S
         shop.wait_until_open("two")
 
 
-def test_crash_of_one_replica_ends_no_other_replica_of_a_server_that_cannot_read_http(shop: Shop) -> None:
-    server = script("nc -l -p 7000; exit 1", expose=[7000], deploy=on("m1", 3))
-    shop.deploy({"web": server})
-    shop.wait_until_open("web")
-    crashed, *others = shop.cluster.running("shop_web")
-    shop.cluster.host("m1").run("docker", "kill", crashed["Status"]["ContainerStatus"]["ContainerID"])
-    first = {task["ID"] for task in (crashed, *others)}
-    wait_for("a replacement is ready", lambda: shop.running() - first)
-    assert "HEAD" not in shop.cluster.pyswarm("m1", "service", "logs", "shop_web")
-    assert shop.running() > {task["ID"] for task in others}
-
-
 def test_server_error_is_ready_only_while_the_old_task_responds_with_one(shop: Shop) -> None:
     failing = cgi("echo Status: 500 X; echo")
     shop.deploy({"web": web("1", deploy=QUICK_END)})
     assert "status 500" in shop.deploy({"web": web("2", failing, deploy=QUICK_END)}, "--timeout=30s", exit_code=1)
     shop.deploy({"web": web("3", failing, deploy={"labels": {"pyswarm.ready": "off"}, **QUICK_END})})
-    shop.deploy({"web": web("4", failing, deploy=QUICK_END)})
+    shop.deploy({"web": switching(web("4", failing, deploy=QUICK_END))})
 
 
 def readiness_of(shop: Shop, service: str) -> dict[str, Any]:
     (task,) = shop.cluster.running(f"shop_{service}")
     return task["Status"]["Readiness"]
-
-
-@pytest.mark.parametrize("node", ["m1", "w1"])
-def test_broker_with_a_subscriber_stops_first_and_a_web_server_with_one_switches(shop: Shop, node: str) -> None:
-    def services(version: str) -> dict[str, Any]:
-        keys = {"environment": {"VERSION": version}, "init": True, "deploy": on(node) | QUICK_END}
-        broker = script("exec nc -ll -p 1884 -e sh -c 'head -1 >&2; sleep 600'", ports=["8093:1884"], **keys)
-        return {"broker": broker, "web": script(SERVE, ports=["8094:80"], **keys)}
-
-    shop.deploy(services("1"))
-    address = shop.cluster.host("m1").address
-    for name in ("broker", "web"):
-        shop.wait_until_open(name)
-    with socket.create_connection((address, 8094)), socket.create_connection((address, 8093)):
-        wait_for("the subscriber is reported", lambda: readiness_of(shop, "broker").get("LastingPorts"))
-        assert shop.cluster.pyswarm("m1", "service", "logs", "shop_broker").count("HEAD") == 1
-        output = shop.deploy(services("2"))
-    assert "! shop_broker is down while it restarts: clients stay connected to its port 1884 without HTTP" in output
-    assert "shop_web: switch" in output
 
 
 def test_release_fails_if_a_published_udp_port_stays_closed(shop: Shop) -> None:

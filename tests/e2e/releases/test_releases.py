@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from tests.support.lab.cluster import Cluster
-from tests.support.lab.shop import SERVE, Shop, steady_requests, web, with_migration
+from tests.support.lab.shop import SERVE, Shop, steady_requests, switching, web, with_migration
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly]
 PORT = 8650
@@ -14,7 +14,8 @@ PORT = 8650
 
 def version(number: str, text: str = SERVE) -> dict[str, Any]:
     times = {"update_config": {"monitor": "1s"}, "rollback_config": {"monitor": "1s"}}
-    return with_migration(web(number, text, ports=[f"{PORT}:80"], deploy=times), f"sleep 1; echo {number}")
+    service = switching(web(number, text, ports=[f"{PORT}:80"], deploy=times))
+    return with_migration(service, f"sleep 1; echo {number}")
 
 
 def test_update_follows_its_migration_and_a_broken_release_gets_no_request(cluster: Cluster, tmp_path: Path) -> None:

@@ -18,7 +18,7 @@ from core.settings.releases import ACTIVE
 from core.settings.routes import ROUTER_NAME
 from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.lab.newer_haproxy import HAPROXY_3_IMAGE, use_haproxy_3
-from tests.support.lab.shop import HOST, Shop, cgi, script
+from tests.support.lab.shop import HOST, Shop, cgi, script, switching
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
@@ -85,12 +85,14 @@ def visiting(shop: Shop, path: str = PAGE, most_failures: float = float("inf")) 
 def site(version: str, commands: str = WORKS, start: str = "true", **keys: Any) -> dict[str, Any]:
     """Return a service that runs `start`, and then `commands` for each request to `PAGE` and `FORMS`.
 
-    `/` always works, so the readiness check passes. `route` has further keys of the route.
+    `/` always works, so the readiness check passes. `route` has further keys of the route. Without a volume, it
+    starts first.
     """
     folders = " ".join(f"/www{path}" for path in (PAGE, *FORMS))
     route = {"host": HOST, "port": 80, "tls": "off", **keys.pop("route", {})}
     text = f"mkdir -p {folders}; echo home > /www/index.html; {start}; {cgi(commands)}"
-    return script(text, environment={"VERSION": version}, init=True, **{"x-routes": [route]}, **keys)
+    service = script(text, environment={"VERSION": version}, init=True, **{"x-routes": [route]}, **keys)
+    return service if "volumes" in keys else switching(service)
 
 
 @pytest.fixture(scope="module", params=["haproxy2", "haproxy3"])

@@ -1,4 +1,4 @@
-"""Releases keep the old version until the new one has proved itself. The files have no settings for this."""
+"""Releases keep the old version until the new one has proved itself. Their files only ask to start first."""
 
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -9,12 +9,24 @@ import pytest
 
 from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import Cluster
-from tests.support.lab.shop import HOST, SERVE, Requests, Shop, cgi, safe_cluster, script, steady_requests, web
+from tests.support.lab.shop import (
+    HOST,
+    SERVE,
+    Requests,
+    Shop,
+    cgi,
+    safe_cluster,
+    script,
+    steady_requests,
+    switching,
+    web,
+)
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
 PORT = 8080
 ORDERS = "/cgi-bin/index.cgi"
+USUAL_WATCH: dict[str, Any] = {}
 SHORT_WATCH = {"update_config": {"monitor": "2s"}}
 RESOLVES_ONCE = """
 until address=$(nslookup -type=a back. | awk '/^Address/ && !/:53/ {print $2}'); [ "$address" ]; do sleep 1; done
@@ -40,9 +52,9 @@ def with_orders(version: str, status: int = 200) -> str:
     return "mkdir -p /www; echo home > /www/index.html; " + cgi(f"echo Status: {status} X; echo; echo {version}")
 
 
-def behind_proxy(backend: str, **keys: Any) -> dict[str, Any]:
+def behind_proxy(backend: str, watch: dict[str, Any] = USUAL_WATCH, **keys: Any) -> dict[str, Any]:
     proxy = web("proxy", RESOLVES_ONCE, depends_on=["back"], init=True, **keys)
-    return {"web": proxy, "back": script(backend, init=True)}
+    return {"web": proxy, "back": switching(script(backend, init=True, deploy=watch))}
 
 
 def on_port(shop: Shop, path: str = "/") -> Any:
@@ -53,8 +65,7 @@ def test_backend_without_a_port_switches_unnoticed_and_its_errors_revert_it(shop
     shop.deploy(behind_proxy(with_orders("1")))
     shop.wait_until_open("back")
     with steady_requests(shop.cluster.host("m1").address, path=ORDERS) as requests:
-        good = behind_proxy(f"sleep 2; {with_orders('2')}")
-        good["back"]["deploy"] = SHORT_WATCH
+        good = behind_proxy(f"sleep 2; {with_orders('2')}", SHORT_WATCH)
         output = shop.deploy(good)
         assert "shop_back: new connections go to the new tasks" in output
         assert "!" not in output
@@ -67,15 +78,6 @@ def test_backend_without_a_port_switches_unnoticed_and_its_errors_revert_it(shop
         assert "Release 3 was reverted: release 2 serves" in output
         requests.wait_for("2")
     assert shop.running("back") == tasks
-
-
-@pytest.mark.nightly
-def test_version_that_responds_with_500_on_a_published_port_gets_no_client(shop: Shop) -> None:
-    shop.deploy({"web": web("1", ports=[f"{PORT}:80"])})
-    with on_port(shop) as requests:
-        failing = web("2", cgi("echo Status: 500 X; echo"), ports=[f"{PORT}:80"])
-        assert "status 500" in shop.deploy({"web": failing}, "--timeout=30s", exit_code=1)
-    assert (requests.failures, list(requests.bodies)) == ([], ["1"])
 
 
 @pytest.mark.nightly
@@ -95,10 +97,9 @@ def test_stop_signal_waits_for_a_request_that_outlasts_the_watch(shop: Shop, way
     def services(version: str) -> dict[str, Any]:
         slow = cgi(f"touch /tmp/asked$QUERY_STRING; sleep ${{QUERY_STRING:-0}}; echo; echo {version}")
         if way == "name":
-            found = behind_proxy(slow, ports=[f"{PORT}:80"])
-            return found | {"back": found["back"] | {"deploy": SHORT_WATCH}}
+            return behind_proxy(slow, SHORT_WATCH, ports=[f"{PORT}:80"])
         ports = {"ports": [f"{PORT}:80"]} if way == "port" else {}
-        return {"web": web(version, slow, init=True, deploy=SHORT_WATCH, **ports)}
+        return {"web": switching(web(version, slow, init=True, deploy=SHORT_WATCH, **ports))}
 
     service = "back" if way == "name" else "web"
     shop.deploy(services("1"))

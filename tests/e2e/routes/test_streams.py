@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
 
 def deploy(cluster: Cluster, file: Path, watch: str, *flags: str) -> None:
     chat = compose_backend({"host": "chat.test", "port": 80, "tls": "off"}, version=watch)
-    chat["deploy"]["update_config"]["monitor"] = watch
+    chat["deploy"]["update_config"] = {"monitor": watch, "order": "start-first"}
     file.write_text(json.dumps({"services": {"chat": chat}}))
     cluster.pyswarm("m1", "stack", "deploy", "--resolve-image=never", f"-c{file}", *flags, "shop")
 

@@ -13,7 +13,7 @@ import yaml
 
 from pyswarm.tools.dev.image import built_from_busybox
 from tests.support.lab.engine_log import clock
-from tests.support.lab.shop import HOST, SERVE, Requests, web
+from tests.support.lab.shop import HOST, SERVE, Requests, switching, web
 from tests.support.system.new_machines import Machines, follow_reboots, laptop, machines
 from tests.support.waiting import wait_for
 
@@ -78,7 +78,7 @@ def test_reboots_fail_no_request_to_a_node_that_is_up(machines, laptop, tmp_path
         machines.new(name).run("docker", "import", "-", "busybox", input=built_from_busybox())
     laptop.pyswarm("init", "--ssh", "root@m1")
     laptop.pyswarm("node", "add", "--role", "manager", "root@m2", "root@m3")
-    service = web("1", f"sleep 5; {SERVE}") | {"ports": [f"{PORT}:80"]}
+    service = switching(web("1", f"sleep 5; {SERVE}")) | {"ports": [f"{PORT}:80"]}
     (tmp_path / "compose.yaml").write_text(yaml.safe_dump({"services": {"web": service}}))
     laptop.pyswarm("stack", "deploy", "--resolve-image=never", "shop", cwd=tmp_path)
 

@@ -11,7 +11,18 @@ import pytest
 
 from tests.support.lab.cluster import Cluster, ignoring_errors, new_hosts
 from tests.support.lab.engine_log import Container, EngineLog, recording
-from tests.support.lab.shop import HOST, SERVE, Requests, Shop, cgi, script, steady_requests, web, with_migration
+from tests.support.lab.shop import (
+    HOST,
+    SERVE,
+    Requests,
+    Shop,
+    cgi,
+    script,
+    steady_requests,
+    switching,
+    web,
+    with_migration,
+)
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(900)]
@@ -69,7 +80,7 @@ def result_of(cluster: Cluster, container: Container) -> tuple[str, int]:
 
 def site(text: str) -> dict[str, Any]:
     """Return a start-first service with one replica, a route and a published port."""
-    return web("1", text) | {"ports": [f"{PORT}:80"]}
+    return switching(web("1", text)) | {"ports": [f"{PORT}:80"]}
 
 
 @contextmanager

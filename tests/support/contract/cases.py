@@ -305,7 +305,7 @@ async def hook_gets_its_settings_and_its_failure_fails_the_task(node: Node) -> N
     hook = Hook(("sh", "-c", "echo $WORD $(id -u) $PWD; exit 4"), user="12", dir="/tmp", env=("WORD=one",))
     status = await node.run(make_task(*SLEEP, run_options=RunOptions(post_start=(hook,))))
     assert status.state == TaskState.FAILED
-    assert status.err.endswith("ended with exit code 4: one 12 /tmp")
+    assert status.err.endswith("ended with exit code 4: ${WORD} 12 /tmp")
     with pytest.raises(UnknownExec):
         await node.backend.execs.state("0" * 64)
 

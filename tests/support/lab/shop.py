@@ -100,6 +100,13 @@ def web(version: str, text: str = SERVE, **keys: Any) -> dict[str, Any]:
     return script(text, environment={"VERSION": version}, **route, **keys)
 
 
+def switching(service: dict[str, Any]) -> dict[str, Any]:
+    """Return the service with `order: start-first`, without which a single replica gets no switch."""
+    deploy = service.get("deploy", {})
+    update = deploy.get("update_config", {}) | {"order": "start-first"}
+    return service | {"deploy": deploy | {"update_config": update}}
+
+
 def with_migration(service: dict[str, Any], text: str) -> dict[str, Any]:
     """Return the services `web` and `migrate`, which runs the script `text` first."""
     order = {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}

@@ -8,7 +8,6 @@ from core.errors import InvalidArgument
 from core.model import (
     NetworkAddress,
     NetworkReference,
-    NetworkSpec,
     Peers,
     Readiness,
     ReadyState,
@@ -22,9 +21,7 @@ from core.model import (
 )
 from core.settings import ready
 from manager.diagnosis import Code, Severity, of_service, of_task
-from manager.transactions.networks import create_network
 from manager.validation import validate_service_spec
-from tests.support.memory.router_cluster import RouterCluster
 from tests.support.memory.small_cluster import SmallCluster, spec
 
 
@@ -75,20 +72,6 @@ def test_scale_up_waits_but_a_restart_of_the_only_task_does_not():
     report(cluster, newest(cluster, service.id), TaskState.RUNNING, Readiness(ReadyState.READY, 80))
     cluster.update(service.id, web("80", replicas=2))
     assert newest(cluster, service.id).peers == Peers(listen=True, has_run=True)
-
-
-@pytest.mark.parametrize(("reached", "asks"), [(TaskState.RUNNING, False), (TaskState.STARTING, True)])
-def test_replacement_of_a_crashed_task_sends_no_request_to_the_others(reached: TaskState, asks: bool):
-    cluster = RouterCluster(nodes=1)
-    cluster.write(lambda tx: create_network(tx, "net", NetworkSpec(name="net")))
-    pair = web("80", replicas=2)
-    service = cluster.create(replace(pair, task=replace(pair.task, networks=(NetworkReference("net"),))))
-    staying, failing = cluster.live(service.id)
-    report(cluster, staying, TaskState.RUNNING, Readiness(ReadyState.READY, 80))
-    report(cluster, failing, reached, Readiness(port=80))
-    cluster.report(failing.id, TaskState.FAILED, 1)
-    peers = newest(cluster, service.id).peers
-    assert (peers.listen, peers.keeps_running) == (True, asks)
 
 
 @pytest.mark.parametrize(

@@ -22,7 +22,6 @@ from manager.rules.releases import (
     differing_services,
     first_failed_attempt,
     releases_of,
-    repeats_plan,
     restorable,
     restore_commands,
     services_of,
@@ -65,7 +64,7 @@ async def deploy(request: web.Request) -> web.Response:
     Under the policy `safe`, each changed or restarted service has a [`Plan`](stacks.md#the-plan-of-a-release).
     The leader then chooses the order of each service with `Stated`, which says whether its files have an `Order`, a
     `RollbackOrder`, a `Pace` (a parallelism or a delay) and `Dependents`. A dry run announces `Outages` and `Gaps`.
-    `MayStopFirst` names the services that may stop first if the nodes have no room for one more task.
+    `MayStopFirst` names the services that stop first if they have one replica, or if no node has room for another.
     With `AcceptErrors`, failed requests do not fail the release.
     With `Strict`, it fails instead of being kept although paths became worse.
     If a dry run is refused, the audit trail names its `intent`: `deploy`, `remove`, `rollback` or `run`.
@@ -177,7 +176,7 @@ async def _submit(request: web.Request, read: Callable[[Fields, str, str], Relea
         if is_stored:
             log_change(request, release.name, "release", [member.name for member in changed_services(release)])
         count = len(release.services)
-        shown = await compute_on(view, count, lambda state: _submitted(state, release, is_dry_run))
+        shown = await compute_on(view, count, lambda _: show_release(release, {}, with_specs=is_dry_run))
         if is_new:
             warnings = await compute_on(
                 node_of(request).view() or view, count, lambda state: _warnings(state, release, before)
@@ -193,13 +192,6 @@ async def _submit(request: web.Request, read: Callable[[Fields, str, str], Relea
         "Warnings": warnings,
     }
     return json_response(response, status=201 if is_stored else 200)
-
-
-def _submitted(view: View, release: Release, is_dry_run: bool) -> api.Release:
-    if is_dry_run:
-        return show_release(release, {}, with_specs=True)
-    repeating = (item for item in release.services if repeats_plan(view, release, item))
-    return show_release(release, {item.name: {"RepeatsPlan": True} for item in repeating})
 
 
 def _warnings(view: View, release: Release, before: Mapping[str, Service]) -> list[str]:

@@ -16,7 +16,6 @@ _SERVICES = {
     "with an unnamed volume for temporary files": ("cache",),
     "with an unnamed volume over files of its image": ("web", "written-modules"),
     "with a `USER` and a new `./data`": ("folder-of-user",),
-    "with a port and without data": ("web", "on-failure"),
     "that awaits a migration": ("web",),
     "that is a migration": ("migration",),
     "without `restart`": ("no-policy",),

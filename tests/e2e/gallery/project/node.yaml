@@ -2,11 +2,13 @@
 services:
   proxy:
     build: node-nginx
+    deploy: {update_config: {order: start-first}}
     restart: unless-stopped
     depends_on: [backend]
     x-routes: [{host: "${SITE}", port: 80}]
   backend:
     build: node
+    deploy: {update_config: {order: start-first}}
     restart: unless-stopped
     environment: {CACHE_HOST: cache}
     depends_on:

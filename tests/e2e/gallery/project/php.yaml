@@ -2,11 +2,13 @@
 services:
   proxy:
     build: {context: php, target: nginx}
+    deploy: {update_config: {order: start-first}}
     restart: unless-stopped
     depends_on: [fpm]
     x-routes: [{host: "${SITE}", port: 80}]
   fpm:
     build: {context: php, target: fpm}
+    deploy: {update_config: {order: start-first}}
     restart: unless-stopped
     environment: {CACHE_HOST: cache}
     depends_on:

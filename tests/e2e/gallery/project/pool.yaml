@@ -2,12 +2,14 @@
 services:
   frontend:
     build: pool
+    deploy: {update_config: {order: start-first}}
     restart: unless-stopped
     environment: {API_URL: "http://backend:8000"}
     depends_on: [backend]
     x-routes: [{host: "${SITE}", port: 3000}]
   backend:
     build: uvicorn
+    deploy: {update_config: {order: start-first}}
     restart: unless-stopped
     environment: {CACHE_HOST: cache}
     depends_on:

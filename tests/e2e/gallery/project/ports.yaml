@@ -2,6 +2,7 @@
 services:
   web:
     build: node
+    deploy: {update_config: {order: start-first}}
     restart: unless-stopped
     ports: ["${PORT}:3000"]
     environment: {CACHE_HOST: cache}

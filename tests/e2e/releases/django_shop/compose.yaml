@@ -1,4 +1,4 @@
-# A usual Django project. It has no health check and no `update_config`.
+# A usual Django project. It has no health check.
 x-app: &app
   build: .
   restart: always
@@ -13,6 +13,7 @@ services:
     command: gunicorn --bind 0.0.0.0:8000 --workers 2 shop.wsgi
     volumes: [media:/media]
     x-routes: [{host: shop.test, port: 8000}]
+    deploy: {update_config: {order: start-first}}
   worker:
     <<: *app
     command: python3 -m celery --app shop.tasks worker --pool solo

@@ -106,6 +106,11 @@ class Faults:
         faults = (fault for fault in self._faults if fault.is_harmful and fault.node_id == task.node_id)
         return any(task.meta.created_at <= fault.begin + GRACE_PERIOD * SECOND <= self._world.now for fault in faults)
 
+    def have_troubled(self, task: Task) -> bool:
+        """Return whether the task's node has been cut off in the task's life."""
+        faults = (fault for fault in self._faults if fault.cuts_off and fault.node_id == task.node_id)
+        return any(fault.known_at >= task.meta.created_at for fault in faults)
+
     def affect(self, node_id: str) -> bool:
         """Return whether the node has a fault now, or has just had one."""
         return any(fault.node_id == node_id and fault.known_at >= self._world.now for fault in self._faults)

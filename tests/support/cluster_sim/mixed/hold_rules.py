@@ -1,5 +1,5 @@
 """Routers hold the requests from the managers' stop of the route's last task until the next one serves, but not after
-the crash of an only task.
+the crash of an only task outside a release.
 """
 
 from core.model import Availability, Task, TaskState
@@ -44,7 +44,8 @@ class HoldRules:
         containers = self._world.containers
         if task.id in containers.taken or self._faults.have_cut_off(task):
             is_alone = len(self._world.view.slots(task.service_id)) == 1
-            self._crashed = task if is_alone and task.status.state is TaskState.FAILED else None
+            has_crashed = is_alone and task.status.state is TaskState.FAILED
+            self._crashed = task if has_crashed and not self._world.has_active_release() else None
         elif task.id in containers.running:
             self._stopped = task
             self._world.story.outcomes["planned stop of the route's last task"] += 1

@@ -14,7 +14,7 @@ from pyswarm.client.deployment.safe_defaults import stated_updates, with_safe_de
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.networks import read_network_spec
 from pyswarm.daemon.wire.releases import read_wanted_service
-from tests.support.cluster_sim.mixed.specs import GOOD_IMAGES, HOST, PORT, STACK, Image
+from tests.support.cluster_sim.mixed.specs import GOOD_IMAGES, HOST, MAY_RUN_TWICE, PORT, STACK, Image
 from tests.support.memory.releases import request_for
 
 Table = dict[str, Any]
@@ -39,6 +39,8 @@ class Project:
         self.reserved_cpus = 0
         self.features: list[str] = []
         self._rng = rng
+        self._orders = Random(str(rng.getstate()))
+        """A generator of its own, so that each seed keeps its other choices."""
         self._volumes: dict[str, Table] = {}
         self._reserves = rng.random() < 0.75
         self._add_web()
@@ -89,14 +91,25 @@ class Project:
             web["deploy"]["labels"] = {updates.SWITCH: "false"}
         if self._has("web", "autoscaling", 0.15):
             web["x-autoscale"] = {"replicas": f"1-{_MOST_AUTOSCALED}", "cpu": "1", "down_after": "30s"}
+            web["deploy"].setdefault("labels", {})[MAY_RUN_TWICE] = "true"
+        self._choose_order("web")
 
     def _add_api(self) -> None:
         api = self._add_server("api", self._rng.choice([1, 1, 2]))
         api["expose"] = [PORT]
         if self._has("api", "stop-first", 0.15):
             api["deploy"]["update_config"] = {"order": "stop-first"}
+        else:
+            self._choose_order("api")
         if self._has("api", "web depends on it", 0.5):
             self._let_web_await("api", "service_started")
+
+    def _choose_order(self, key: str) -> None:
+        deploy = self.services[key]["deploy"]
+        if deploy["replicas"] == 1 and self._orders.random() < 0.5:
+            self.features.append(f"{key}: start-first")
+            deploy["update_config"] = {"order": "start-first"}
+            deploy.setdefault("labels", {})[MAY_RUN_TWICE] = "true"
 
     def _add_worker(self) -> None:
         self._add_server("worker", self._rng.choice([1, 1, 2]))

@@ -17,6 +17,7 @@ from tests.support.cluster_sim.mixed.memory import Memory
 from tests.support.cluster_sim.mixed.polling import fewer_polls
 from tests.support.cluster_sim.mixed.project import Project
 from tests.support.cluster_sim.mixed.release_rules import ReleaseRules
+from tests.support.cluster_sim.mixed.replica_rules import ReplicaRules
 from tests.support.cluster_sim.mixed.serving_rules import ServingRules
 from tests.support.cluster_sim.mixed.specs import WEB
 from tests.support.cluster_sim.mixed.stall_rules import StallRules
@@ -63,6 +64,7 @@ class MixedSimulation:
         self._serving = ServingRules(world, self._addresses, announcements, self._faults)
         self._releases = ReleaseRules(world, self._addresses, self._faults)
         self._holds = HoldRules(world, self._faults)
+        self._replicas = ReplicaRules(world, announcements, self._faults)
         self._writers = WriterRules(world, announcements, self._faults)
         if self._has_only_stalls:
             StallRules(world, announcements, self._faults)
@@ -94,6 +96,7 @@ class MixedSimulation:
     def _read(self, commit: Commit) -> None:
         self._releases.note(commit)
         self._serving.read(commit)
+        self._replicas.read(commit)
         self._writers.read(commit)
         self._holds.read(commit)
         self._addresses.read(commit)

@@ -4,7 +4,7 @@ from dataclasses import replace
 from enum import StrEnum
 
 from core.clock import SECOND
-from core.model import MountType, PublishMode, Service, ServiceSpec, Task, TaskSpec, UpdateOrder
+from core.model import MountType, PublishMode, Service, ServiceMode, ServiceSpec, Task, TaskSpec, UpdateOrder
 from core.settings.routes import valid_routes
 
 STACK = "shop"
@@ -14,6 +14,8 @@ ADDED = "shop_added"
 """A service that some releases add, and the next ones remove."""
 JOBS = (MIGRATION, CRON)
 LISTENERS = (WEB, API, DATABASE, QUORUM)
+MAY_RUN_TWICE = "test.may-run-twice"
+"""The label that tells the rules that a service's file has `order: start-first` or autoscaling."""
 HOST = "shop.test"
 PORT = 8000
 """The only port on which containers listen."""
@@ -88,8 +90,14 @@ def _without_login(spec: TaskSpec) -> TaskSpec:
     return replace(spec, container=replace(spec.container, registry_auth=""))
 
 
+def must_run_once(spec: ServiceSpec) -> bool:
+    """Return whether the service has one replica, and its file allows no second task."""
+    is_single = spec.mode is ServiceMode.REPLICATED and spec.replicas == 1
+    return is_single and MAY_RUN_TWICE not in spec.labels
+
+
 def stops_first(spec: ServiceSpec) -> bool:
-    return spec.update is None or spec.update.order is not UpdateOrder.START_FIRST
+    return must_run_once(spec) or spec.update is None or spec.update.order is not UpdateOrder.START_FIRST
 
 
 def has_missing_path(spec: TaskSpec) -> bool:

@@ -65,11 +65,13 @@ def awaited(world: World) -> str:
 
 
 @pytest.mark.parametrize(("image", "state"), [("slow:5", State.SUCCEEDED), ("fails:3", State.REVERTED)])
-def test_requests_wait_for_an_update_but_not_after_a_crash(image: str, state: State) -> None:
+def test_requests_wait_for_an_update_and_its_revert_but_not_after_a_later_crash(image: str, state: State) -> None:
     site = Visited()
     assert site.deploy(web(image)).state == state
-    after_crash = [REFUSED, SERVED] if state == State.REVERTED else []
-    assert site.results() == [SERVED, HELD, SERVED, *after_crash]
+    revert = [HELD, SERVED] if state == State.REVERTED else []
+    assert site.results() == [SERVED, HELD, SERVED, *revert]
+    site.report(site.only_task().id, TaskState.FAILED, 1)
+    assert site.results()[-1] == REFUSED
 
 
 def test_requests_wait_until_the_revert_of_a_version_that_never_serves() -> None:

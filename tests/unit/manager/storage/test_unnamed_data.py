@@ -154,7 +154,7 @@ def test_replacement_stays_with_its_own_data_while_the_first_node_is_lost(conten
 )
 def test_update_stops_first_only_if_the_next_task_gets_the_data(has_image_files, options, method):
     site, _ = with_upload(has_image_files)
-    assert method_of(site, blog("blog:2"), **options) == method
+    assert method_of(site, blog("blog:2", replicas=2), **options) == method
 
 
 @pytest.mark.parametrize(
@@ -163,7 +163,7 @@ def test_update_stops_first_only_if_the_next_task_gets_the_data(has_image_files,
 )
 def test_database_without_a_volume_stops_first(image, port, method):
     site, _ = deployed(blog(f"{image}:1", labels={ready.LABEL: port}))
-    assert method_of(site, blog(f"{image}:2", labels={ready.LABEL: port}), **NO_ORDER) == method
+    assert method_of(site, blog(f"{image}:2", replicas=2, labels={ready.LABEL: port}), **NO_ORDER) == method
 
 
 def test_only_changes_that_leave_written_data_have_a_warning():

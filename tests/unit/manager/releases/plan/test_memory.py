@@ -26,10 +26,10 @@ def running_on_nodes(site: Site) -> list[int]:
 
 
 def send(site: Site, spare: tuple[int, ...], *specs: ServiceSpec, held: int = GIB, **options) -> Release:
-    """Submit a release while each node has memory for its number of `spare` tasks."""
+    """Submit a release while each node has memory for its number of `spare` tasks. Single replicas start first."""
     available = {node: count * GIB + GIB // 2 for node, count in zip(NODES, spare, strict=False)}
     memory = MemoryUse(available, {task.id: held for task in site.store.tasks()})
-    options = {"may_stop_first": tuple(spec.name for spec in specs), **options}
+    options = {"may_stop_first": tuple(spec.name for spec in specs if spec.replicas != 1), **options}
     return submit(site, request_for(*specs, **options), memory).release
 
 
@@ -71,10 +71,10 @@ def test_services_take_turns_with_memory_for_one_more(replicas: int):
     assert not any(plan.has_outage for plan in plans.values())
 
 
-@pytest.mark.parametrize("replicas", [1, 2])
-def test_service_stops_first_without_memory_for_one_more(replicas: int):
-    plan = plans_of(deploy_again((0, 0, 0), replicas=replicas))["web"]
-    assert (plan.method, plan.has_outage) == (Method.STOP_FIRST, replicas == 1)
+@pytest.mark.parametrize("parallelism", [0, 1])
+def test_service_stops_first_without_memory_for_one_more(parallelism: int):
+    plan = plans_of(deploy_again((0, 0, 0), replicas=2, update=replace(SAFE_UPDATE, parallelism=parallelism)))["web"]
+    assert (plan.method, plan.has_outage) == (Method.STOP_FIRST, parallelism == 0)
 
 
 def test_global_service_needs_memory_on_each_node():

@@ -262,7 +262,7 @@ def test_listening_service_without_a_named_port_overlaps_only_in_a_release():
     site.send(back("slow:5"))
     site.run(3)
     (new,) = (task for task in site.live(site.named("back").id) if task.is_on_trial)
-    assert (site.of_name("back"), new.peers.ports, new.peers.keeps_running) == (["back:1"], (8000,), True)
+    assert (site.of_name("back"), new.peers.ports) == (["back:1"], (8000,))
     site.finish(2)
     site.update(site.named("back").id, back("slow:6"))
     site.run(3)

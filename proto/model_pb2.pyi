@@ -2900,33 +2900,11 @@ Global___ContainerStatus: _TypeAlias = ContainerStatus  # noqa: Y015
 class Readiness(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
-    @_typing.final
-    class ProtocolsEntry(_message.Message):
-        DESCRIPTOR: _descriptor.Descriptor
-
-        KEY_FIELD_NUMBER: _builtins.int
-        VALUE_FIELD_NUMBER: _builtins.int
-        key: _builtins.int
-        value: _builtins.str
-        def __init__(
-            self,
-            *,
-            key: _builtins.int = ...,
-            value: _builtins.str = ...,
-        ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
-        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-        def WhichOneof(self, oneof_group: _Never) -> None: ...
-
     STATE_FIELD_NUMBER: _builtins.int
     PORT_FIELD_NUMBER: _builtins.int
     ADDRESS_FIELD_NUMBER: _builtins.int
     HTTP_STATUS_FIELD_NUMBER: _builtins.int
     OPEN_PORTS_FIELD_NUMBER: _builtins.int
-    PROTOCOLS_FIELD_NUMBER: _builtins.int
-    LASTING_PORTS_FIELD_NUMBER: _builtins.int
     UDP_PORTS_FIELD_NUMBER: _builtins.int
     IS_UDP_FIELD_NUMBER: _builtins.int
     state: _builtins.int
@@ -2937,10 +2915,6 @@ class Readiness(_message.Message):
     @_builtins.property
     def open_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
     @_builtins.property
-    def protocols(self) -> _containers.ScalarMap[_builtins.int, _builtins.str]: ...
-    @_builtins.property
-    def lasting_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
-    @_builtins.property
     def udp_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
     def __init__(
         self,
@@ -2950,14 +2924,12 @@ class Readiness(_message.Message):
         address: _builtins.str = ...,
         http_status: _builtins.int = ...,
         open_ports: _abc.Iterable[_builtins.int] | None = ...,
-        protocols: _abc.Mapping[_builtins.int, _builtins.str] | None = ...,
-        lasting_ports: _abc.Iterable[_builtins.int] | None = ...,
         udp_ports: _abc.Iterable[_builtins.int] | None = ...,
         is_udp: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "http_status", b"http_status", "is_udp", b"is_udp", "lasting_ports", b"lasting_ports", "open_ports", b"open_ports", "port", b"port", "protocols", b"protocols", "state", b"state", "udp_ports", b"udp_ports"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "http_status", b"http_status", "is_udp", b"is_udp", "open_ports", b"open_ports", "port", b"port", "state", b"state", "udp_ports", b"udp_ports"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3037,45 +3009,16 @@ Global___TaskStatus: _TypeAlias = TaskStatus  # noqa: Y015
 class Peers(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
-    @_typing.final
-    class ProtocolsEntry(_message.Message):
-        DESCRIPTOR: _descriptor.Descriptor
-
-        KEY_FIELD_NUMBER: _builtins.int
-        VALUE_FIELD_NUMBER: _builtins.int
-        key: _builtins.int
-        value: _builtins.str
-        def __init__(
-            self,
-            *,
-            key: _builtins.int = ...,
-            value: _builtins.str = ...,
-        ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
-        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-        def WhichOneof(self, oneof_group: _Never) -> None: ...
-
     LISTEN_FIELD_NUMBER: _builtins.int
     ADDRESS_FIELD_NUMBER: _builtins.int
     HAS_RUN_FIELD_NUMBER: _builtins.int
     PORTS_FIELD_NUMBER: _builtins.int
-    KEEPS_RUNNING_FIELD_NUMBER: _builtins.int
-    PROTOCOLS_FIELD_NUMBER: _builtins.int
-    IS_PROBED_FIELD_NUMBER: _builtins.int
-    WATCHES_CONNECTIONS_FIELD_NUMBER: _builtins.int
     UDP_PORTS_FIELD_NUMBER: _builtins.int
     listen: _builtins.bool
     address: _builtins.str
     has_run: _builtins.bool
-    keeps_running: _builtins.bool
-    is_probed: _builtins.bool
-    watches_connections: _builtins.bool
     @_builtins.property
     def ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
-    @_builtins.property
-    def protocols(self) -> _containers.ScalarMap[_builtins.int, _builtins.str]: ...
     @_builtins.property
     def udp_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
     def __init__(
@@ -3085,15 +3028,11 @@ class Peers(_message.Message):
         address: _builtins.str = ...,
         has_run: _builtins.bool = ...,
         ports: _abc.Iterable[_builtins.int] | None = ...,
-        keeps_running: _builtins.bool = ...,
-        protocols: _abc.Mapping[_builtins.int, _builtins.str] | None = ...,
-        is_probed: _builtins.bool = ...,
-        watches_connections: _builtins.bool = ...,
         udp_ports: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "has_run", b"has_run", "is_probed", b"is_probed", "keeps_running", b"keeps_running", "listen", b"listen", "ports", b"ports", "protocols", b"protocols", "udp_ports", b"udp_ports", "watches_connections", b"watches_connections"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "has_run", b"has_run", "listen", b"listen", "ports", b"ports", "udp_ports", b"udp_ports"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -60,7 +60,7 @@ class ReleaseOptions:
     is_restart: bool = False
     """Whether the release replaces tasks, and keeps the services' settings."""
     may_stop_first: tuple[str, ...] = ()
-    """The names of the services whose files demand no order. They stop first if there is no room for one more task."""
+    """The names of the services whose files demand no order. They stop first with one replica, or without room."""
     accepts_errors: bool = False
     """Whether failed requests only cause a warning."""
     inputs: ReleaseInputs | None = None

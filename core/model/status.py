@@ -310,10 +310,6 @@ class Readiness:
     """With SERVER_ERROR."""
     open_ports: tuple[int, ...] = ()
     """The TCP ports that accept clients."""
-    protocols: Mapping[int, str] = field(default_factory=dict)
-    """The `core.settings.ready.Speaks` of each port without a route that this version has asked for HTTP, or knows."""
-    lasting_ports: tuple[int, ...] = ()
-    """The ports without HTTP on which clients stay connected. Only a task with `Peers.watches_connections` has any."""
     udp_ports: tuple[int, ...] = ()
     """The published UDP ports that accepted clients when the node first found one open."""
     is_udp: bool = False

@@ -1,6 +1,5 @@
 """A task, as the managers store it. Times are nanoseconds since the epoch; 0 means none."""
 
-from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from core.model.meta import Meta
@@ -50,17 +49,6 @@ class Peers:
     """Whether a task with the same spec has run before, unless a release has yet to prove that spec."""
     ports: tuple[int, ...] = ()
     """The open ports of that running task, if the label names no port."""
-    keeps_running: bool = False
-    """Whether that task runs on while this one starts, so that it may get a request.
-
-    It is also false if this task replaces a crashed one.
-    """
-    protocols: Mapping[int, str] = field(default_factory=dict)
-    """What other tasks have reported in `Readiness.protocols`. These ports are not asked again."""
-    is_probed: bool = False
-    """Whether another new task asks the running one for HTTP, so that this one must not."""
-    watches_connections: bool = False
-    """Whether the next update depends on this task's `Readiness.lasting_ports`."""
     udp_ports: tuple[int, ...] = ()
     """The UDP ports that other tasks had opened. The task must open those of them that it publishes."""
 

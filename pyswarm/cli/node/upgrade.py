@@ -231,7 +231,7 @@ def _decline_encryption(client: Client, node_id: str) -> None:
     labels = node["Spec"].get("Labels") or {}
     if encrypts is None and DECLINING_LABEL not in labels:
         node["Spec"]["Labels"] = {**labels, DECLINING_LABEL: "true"}
-        client.post(path_to("/nodes", node_id, "update"), node["Spec"], {"version": node["Version"]["Index"]})
+        client.post(f"/nodes/{node_id}/update", node["Spec"], {"version": node["Version"]["Index"]})
 
 
 def _finish_encryption(client: Client, version: str) -> None:

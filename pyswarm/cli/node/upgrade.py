@@ -93,7 +93,7 @@ def upgrade(
             confirm_reboots(client, by_name, yes)
 
         if no_encrypt_networks:
-            _decline_encryption(client, by_name[0]["ID"])
+            decline_encryption(client, by_name[0]["ID"])
         _install(targets, version)
         client = _restart(targets, version, logins)
 
@@ -222,7 +222,7 @@ def _finish_reboots(targets: Sequence[_Target], reboots: Reboots, reboots_all: b
                 reboots.reactivate(target.node["ID"], complete_services(reboots.client), target.report)
 
 
-def _decline_encryption(client: Client, node_id: str) -> None:
+def decline_encryption(client: Client, node_id: str) -> None:
     """Give the node the label that keeps the networks plain. Raises FailedPrecondition if they are encrypted."""
     encrypts = client.get("/swarm")["Spec"].get("EncryptNetworks")
     if encrypts:

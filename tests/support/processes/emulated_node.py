@@ -90,7 +90,7 @@ def start_node() -> None:
     wait_for("the daemon answers", lambda: time.sleep(0.5) or api.is_up())
     command = [*podman_command(STATE / "native/images"), "import", "--quiet", "-", "docker.io/library/busybox:latest"]
     subprocess.run(command, input=built_from_busybox(), check=True)
-    api.post("/swarm/init", {"AdvertiseAddr": ADDRESS, "ListenAddr": ADDRESS})
+    api.post("/swarm/init", {"AdvertiseAddr": ADDRESS, "ListenAddr": ADDRESS, "Spec": {"EncryptNetworks": False}})
 
 
 def check_missing_parser(package: str) -> None:

@@ -140,7 +140,11 @@ class ProjectMounts(Protocol):
         ...
 
     async def before_start(self, task: Task, root: tuple[int, int], find_user: Callable[[], Awaitable[int]]) -> None:
-        """Fill the task's new volumes. `find_user` returns the id of the container's user, which can be slow."""
+        """Fill or update the task's volumes. `find_user` returns the id of the container's user, which can be slow."""
+        ...
+
+    async def after_end(self, task: Task, root: tuple[int, int]) -> None:
+        """Undo the edits that the task has brought, if only tasks with other files still run. Raises nothing."""
         ...
 
     async def release(self, task: Task) -> None:

@@ -272,6 +272,8 @@ class ContainerController:
         with suppress(TemporaryError):  # a full disk must not hold up the stop; the next start or `remove` tries again
             await self._keep_unnamed_data()
         await self._shared.image_files.after_end(self._task.id)
+        if project := self._project():
+            await project.after_end(self._task, await self._containers.root())
         await self._remove_files()
 
     async def remove(self) -> None:

@@ -2,7 +2,7 @@
 
 import asyncio
 import json
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, suppress
 from dataclasses import replace
@@ -16,7 +16,7 @@ from core.docker.project_files import FILES_LABEL, ROOT, SINGLE_FILE_LABEL
 from core.errors import PyswarmError
 from core.ids import is_id
 from core.logs import logger
-from core.model import ContainerSpec, Mount, MountType, RunOptions, Task, VolumeOptions
+from core.model import ContainerSpec, Mount, MountType, RunOptions, Task, TaskState, VolumeOptions
 from core.settings.labels import SUBPATH_VOLUMES
 from worker.images.store import BlobStore
 from worker.project_files import empty_folders
@@ -24,7 +24,7 @@ from worker.project_files.archive import unpack
 from worker.project_files.folders import Folders
 from worker.project_files.subpaths import Subpaths
 from worker.project_files.syscalls import sync_filesystem
-from worker.project_files.updates import Given, VolumeFiles
+from worker.project_files.updates import INTERRUPTED, Given, VolumeFiles
 from worker.task_errors import TaskError, TemporaryError
 from worker.volumes.engine import VOLUME_LABEL, EngineUnavailable
 from worker.volumes.interfaces import VolumeError
@@ -36,6 +36,8 @@ Root = tuple[int, int]
 Fetch = Callable[[str], AbstractAsyncContextManager[BlobStore]]
 """Keeps the blobs of the image with this reference on the node during a block. Raises PyswarmError."""
 FindUser = Callable[[], Awaitable[int]]
+Tasks = Callable[[], Iterable[Task]]
+"""Returns the node's tasks."""
 
 _MAX_MANIFEST = 1 << 20
 _COVERED_VOLUMES = "/.pyswarm-volumes"
@@ -46,7 +48,8 @@ log = logger("worker.docker")
 class ProjectFiles:
     """Implements `worker.executor.ProjectMounts`. One thread changes the folders, so changes never overlap."""
 
-    def __init__(self, folder: Path, subpaths: Path, fetch: Fetch, storage: LocalStorage) -> None:
+    def __init__(self, folder: Path, subpaths: Path, fetch: Fetch, storage: LocalStorage, tasks: Tasks) -> None:
+        self._tasks = tasks
         self._folders = Folders(folder)
         self._subpaths = Subpaths(subpaths)
         self._fetch = fetch
@@ -87,7 +90,7 @@ class ProjectFiles:
                 if mount.volume is not None:
                     write = partial(self._write, mount, root) if mount.files else None
                     data = await self._storage.fill_once(mount.source, mount.volume.labels, write)
-                    if await self._is_due(mount):
+                    async with self._storage.lock(f"edits {mount.source}"):
                         await self._update(mount, root)
                     subpath = mount.volume.subpath
                     if subpath:
@@ -99,10 +102,19 @@ class ProjectFiles:
                 elif mount.type is MountType.BIND and not mount.read_only:
                     await self._run(self._folders.give_to_user, task.id, number, await find_user(), root)
 
-    async def describe(self, name: str, keys: Sequence[str], mounts: Sequence[Mount]) -> dict[str, object] | None:
+    async def after_end(self, task: Task, root: Root) -> None:
+        # A revert, or a failed migration, leaves the old tasks running. So no start brings their files back.
+        for mount in task.spec.container.mounts:
+            try:
+                with _task_errors(mount):
+                    await self._undo(task, mount, root)
+            except (TaskError, TemporaryError) as error:
+                log.warning("cannot undo the edits of a project's files", task=task.id, error=str(error))
+
+    async def describe(self, name: str, keys: Sequence[str]) -> dict[str, object] | None:
         """Return the fields of `api.VolumeFiles` for a volume; None if it never had content.
 
-        `mounts` are those of the running tasks. Their archive stands in for a missing record.
+        The archive of a task on the volume stands in for a missing record.
         """
         if not await self._storage.is_filled(name):
             return None
@@ -111,7 +123,7 @@ class ProjectFiles:
         given = record or Given("", {})
         if keys:
             given = given._replace(versions=await self._run(lambda: {key: files.present(key) for key in keys}))
-        elif record is None and mounts:
+        elif record is None and (mounts := [mount for _, mount in self._users_of(name)]):
             with suppress(PyswarmError):  # the cluster has lost the archive
                 async with self._layer(mounts[0]) as layer:
                     given = Given(mounts[0].files, (await self._listing(layer)).presumed)
@@ -158,12 +170,36 @@ class ProjectFiles:
             return not is_first
         return given.archive != mount.files and not (is_first and is_only_data(mount.volume.subpath, given.versions))
 
-    async def _update(self, mount: Mount, root: Root) -> None:
-        files = await self._files_in(mount.source)
+    def _users_of(self, volume: str) -> list[tuple[Task, Mount]]:
+        """Return the starting and running tasks that give the volume files, with their mounts."""
+        live = (task for task in self._tasks() if TaskState.STARTING <= task.status.state <= TaskState.RUNNING)
+        mounts = ((task, mount) for task in live for mount in task.spec.container.mounts if mount.files)
+        return [(task, mount) for task, mount in mounts if mount.source == volume]
+
+    async def _undo(self, ended: Task, mount: Mount, root: Root) -> None:
+        if mount.volume is None or not mount.files:
+            return
+        async with self._storage.lock(f"edits {mount.source}"):
+            others = [(task, other) for task, other in self._users_of(mount.source) if task.id != ended.id]
+            if not others or any(other.files == mount.files for _, other in others):
+                return
+            given = await self._run((await self._files_in(mount.source)).given)
+            if given is None or given.archive not in (mount.files, INTERRUPTED):
+                return
+            for task, other in others:
+                if task.desired_state is TaskState.RUNNING and await self._update(other, root):
+                    return
+
+    async def _update(self, mount: Mount, root: Root) -> bool:
+        """Give the volume the files of the mount's archive if that is due, and return whether it was."""
+        if mount.volume is None or not await self._is_due(mount):
+            return False
+        files = VolumeFiles(await self._storage.data(mount.source), SINGLE_FILE_LABEL in mount.volume.labels)
         async with self._storage.scratch(mount.source) as folder, self._layer(mount) as layer:
             await self._run(unpack, layer, folder, root)
             await self._run(sync_filesystem, folder)
             await self._run(files.update, mount.files, await self._listing(layer), folder / ROOT, root)
+        return True
 
     async def _files_in(self, volume: str) -> VolumeFiles:
         return VolumeFiles(await self._storage.data(volume))

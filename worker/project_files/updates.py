@@ -8,6 +8,7 @@ Containers can change the volume meanwhile, so no symbolic link in it is followe
 import errno
 import json
 import os
+import shutil
 import stat
 import tempfile
 import time
@@ -20,6 +21,7 @@ from core.docker.file_versions import (
     DATA,
     FOLDER,
     SPECIAL,
+    TORN,
     Listing,
     Versions,
     has_same_content,
@@ -46,10 +48,15 @@ class Given(NamedTuple):
 
 
 class VolumeFiles:
-    """The files in the volume's folder `data`. All methods block, and raise OSError."""
+    """The files in the volume's folder `data`. All methods block, and raise OSError.
 
-    def __init__(self, data: Path) -> None:
+    A volume's single file is overwritten `in_place`. Running containers have mounted its inode, and would go on saving
+    to a deleted file after a rename.
+    """
+
+    def __init__(self, data: Path, in_place: bool = False) -> None:
         self._data = data
+        self._in_place = in_place
         self._record = data.with_name(GIVEN)
 
     def given(self) -> Given | None:
@@ -82,7 +89,7 @@ class VolumeFiles:
             return ABSENT
 
     def update(self, archive: str, listing: Listing, source: Path, root: tuple[int, int]) -> None:
-        """Move the changed files from the unpacked archive `source` into the volume, each by one rename."""
+        """Move the changed files from the unpacked archive `source` into the volume."""
         given = self.given()
         versions = dict(given.versions) if given else listing.presumed
         changes = _changes_of(listing, versions)
@@ -107,14 +114,17 @@ class VolumeFiles:
         if present == wanted:
             return True
         is_unchanged = has_same_content(present, given) or has_same_content(present, wanted)
-        is_replaceable = is_unchanged or present == listing.update.replaces.get(key)
+        is_replaceable = is_unchanged or given == TORN or present == listing.update.replaces.get(key)
         if path is None or present in (DATA, SPECIAL) or not is_replaceable:
             return False
         try:
             with opened(self._data, str(path.parent), root) as folder:
                 if present not in (ABSENT, FOLDER) and not is_unchanged:
                     self._keep(folder, path)
-                _put(folder, path.name, present, source / path if wanted else None)
+                if self._in_place and present not in (ABSENT, FOLDER) and _is_file(source / path):
+                    self._overwrite(key, folder, path.name, source / path)
+                else:
+                    _put(folder, path.name, present, source / path if wanted else None)
         except TaskError:  # a parent has become a link
             return False
         except OSError as error:
@@ -122,6 +132,14 @@ class VolumeFiles:
                 raise
             return False
         return True
+
+    def _overwrite(self, key: str, folder: int, name: str, new: Path) -> None:
+        with open(os.open(name, os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=folder), "wb") as file:
+            self.record(INTERRUPTED, {key: TORN})
+            with new.open("rb") as content:
+                shutil.copyfileobj(content, file)
+            file.truncate()
+            os.fchmod(file.fileno(), _merged_mode(os.fstat(file.fileno()).st_mode, new.stat().st_mode))
 
     def _keep(self, folder: int, path: PurePosixPath) -> None:
         """Keep the version that tasks have saved, outside the volume's data."""
@@ -131,6 +149,8 @@ class VolumeFiles:
         while os.path.lexists(kept):
             kept = kept.with_name(f"{kept.name}~")
         os.link(path.name, kept, src_dir_fd=folder, follow_symlinks=False)
+        if self._in_place and _is_file(kept):
+            replace_private_file(kept, kept.read_bytes())  # the link would get the new content
         sync_filesystem(self._data)
 
 
@@ -146,6 +166,10 @@ def _path_of(key: str) -> PurePosixPath | None:
     if b"\0" in name or not {b"", b".", b".."}.isdisjoint(name.split(b"/")):
         return None
     return PurePosixPath(os.fsdecode(name))
+
+
+def _is_file(path: Path) -> bool:
+    return path.is_file() and not path.is_symlink()
 
 
 def _version_in(folder: int, name: str) -> str:
@@ -179,8 +203,13 @@ def _put(folder: int, name: str, present: str, new: Path | None) -> None:
 
 
 def _take_over(old: os.stat_result, new: Path) -> None:
-    """Give a file the owner and mode of the one that it replaces, which tasks may have set. `x` stays the project's."""
+    """Give a file the owner and mode of the one that it replaces, which tasks may have set."""
     mode = new.lstat().st_mode
     if stat.S_ISREG(old.st_mode) and stat.S_ISREG(mode):
         os.chown(new, old.st_uid, old.st_gid)
-        new.chmod(old.st_mode & 0o666 | mode & 0o111)
+        new.chmod(_merged_mode(old.st_mode, mode))
+
+
+def _merged_mode(old: int, new: int) -> int:
+    """Return the old mode with the new one's rights to execute."""
+    return old & 0o666 | new & 0o111

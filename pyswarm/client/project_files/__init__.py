@@ -6,5 +6,5 @@ the first container starts, by one rename.
 
 For a volume with data, `edits.py` compares three versions of each file: the project's, the one that the volume was
 given, and its present one. Edits become a new archive in the specs, and the node merges it when a task starts. So a
-revert or rollback needs no code of its own: it starts a task with the earlier archive.
+revert or rollback only needs a task with the earlier archive: one that starts, or one that outlives the new tasks.
 """

@@ -6,7 +6,7 @@ from pathlib import PurePosixPath
 from typing import NamedTuple
 from urllib.parse import unquote_to_bytes
 
-from core.docker.file_versions import ABSENT, DATA, EMPTY, FOLDER, MAX_KEYS, Update, Versions, has_same_content
+from core.docker.file_versions import ABSENT, DATA, EMPTY, FOLDER, MAX_KEYS, TORN, Update, Versions, has_same_content
 from pyswarm.client.project_files.archive import Tree
 from pyswarm.client.project_files.sources import Sources, versions_of
 from pyswarm.common import api
@@ -98,7 +98,7 @@ def _is_within(path: PurePosixPath, others: set[PurePosixPath]) -> bool:
 
 
 def _is_replaceable(present: str, given: str, new: str) -> bool:
-    return has_same_content(present, given) or has_same_content(present, new)
+    return given == TORN or has_same_content(present, given) or has_same_content(present, new)
 
 
 def _differences(wanted: Versions, nodes: Sequence[api.VolumeFiles], ask: Ask) -> Iterator[tuple[str, str, str]]:

@@ -85,7 +85,13 @@ class Execution:
         self.secrets_and_configs = SecretsAndConfigs()
         self.sockets = SocketMounts(_host_sockets(config), state.sockets)
         self.proxy = Proxy(state.mounts)
-        self.project = ProjectFiles(state.project_files, state.subpaths, self.images.local, self.volumes.storage)
+        self.project = ProjectFiles(
+            state.project_files,
+            state.subpaths,
+            self.images.local,
+            self.volumes.storage,
+            lambda: (item.task for item in agent().tasks),
+        )
         self.executor = ContainerExecutor(
             backend,
             credentials.identity.node_id,

@@ -199,9 +199,7 @@ class Member:
             "facts": partial(serve_facts, engine, self.images, lambda: self._agent.tasks),
             "image_progress": self.images.serve_progress,
             "port_connection": self._connect_port,
-            "project_files": partial(
-                serve_project_files, self._execution.project, lambda: (item.task for item in self._agent.tasks)
-            ),
+            "project_files": partial(serve_project_files, self._execution.project),
             "swarm_containers": partial(serve_swarm_containers, engine),
             "swarm_leave": partial(serve_swarm_leave, engine),
             "usage": UsageServer(self.meter, lambda: self.disks.spaces).serve,

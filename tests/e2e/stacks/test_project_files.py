@@ -102,6 +102,21 @@ def test_edits_are_deployed_and_reverted_while_saved_files_stay(cluster, project
     assert show() == "two upload first"
 
 
+@pytest.mark.nightly
+def test_replicas_that_outlive_a_failed_migration_get_their_files_back(project):
+    mounts = ("./pages:/www", "./options:/options")
+    project.write({"pages/index": "one", "options": "first"})
+    awaited = {"migrate": {"condition": "service_completed_successfully"}}
+    project.service("web", *mounts, node="w1", deploy={"replicas": 2}, depends_on=awaited)
+    project.service("migrate", *mounts, node="w1", command=["grep", "one", "/www/index"], restart="no")
+    project.run("deploy")
+    tasks = project.tasks()["web"]
+    project.write({"pages/index": "bad", "options": "second"})
+    assert "revert" in project.run("deploy", check=False)
+    wait_for("the edits are undone", lambda: project.shell("web", "cat /www/index /options") == "onefirst" * 2)
+    assert project.tasks()["web"] == tasks
+
+
 def test_user_can_write_to_a_new_folder(project):
     project.service("app", "./state:/state", user="472")
     project.run("deploy")

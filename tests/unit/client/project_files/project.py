@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from core.clock import WallClock
-from core.model import ContainerSpec, Mount, Task, TaskSpec
+from core.model import ContainerSpec, Mount, Task, TaskSpec, TaskState, TaskStatus
 from pyswarm.client.compose.load import load
 from pyswarm.client.compose.services import service_body
 from pyswarm.client.deployment.project_paths import converted
@@ -28,6 +28,8 @@ class Node:
         self.volumes.mkdir(parents=True)
         self.manifests: dict[str, bytes] = {}
         self.is_down = False
+        self.running: list[Mount] = []
+        """The mounts of the tasks that run."""
 
     def data(self, volume: str) -> Path:
         return self.volumes / volume / "_data"
@@ -40,13 +42,15 @@ class Node:
         async def root_user() -> int:
             return 0
 
-        task = Task("t" * 25, spec=TaskSpec(ContainerSpec(mounts=tuple(mounts))))
-        self._run(lambda files: files.before_start(task, (0, 0), root_user))
+        self._run(lambda files: files.before_start(_task("t", mounts), (0, 0), root_user))
 
-    def compare(self, volume: str, keys: list[str], mounts: list[Mount]) -> dict:
+    def end(self, mounts: list[Mount]) -> None:
+        self._run(lambda files: files.after_end(_task("t", mounts), (0, 0)))
+
+    def compare(self, volume: str, keys: list[str]) -> dict:
         if self.is_down:
             return {"Nodes": [], "Unreachable": ["w1 is down"]}
-        files = self._run(lambda files: files.describe(volume, keys, mounts))
+        files = self._run(lambda files: files.describe(volume, keys))
         return {"Nodes": [files | {"NodeID": "w1"}] if files else [], "Unreachable": []}
 
     async def folder(self) -> VolumesFolder:
@@ -71,7 +75,8 @@ class Node:
     def _run(self, work):
         async def run():
             storage = LocalStorage(self, WallClock(), images=None, puller=None)
-            files = ProjectFiles(self.volumes.with_name("files"), self.volumes.with_name("parts"), self._fetch, storage)
+            folders = (self.volumes.with_name("files"), self.volumes.with_name("parts"))
+            files = ProjectFiles(*folders, self._fetch, storage, lambda: [_task("r", self.running)])
             try:
                 return await work(files)
             finally:
@@ -137,11 +142,21 @@ class Project:
         self.start(specs)
 
     def compare(self, volume: str, keys: list[str]) -> dict:
-        running = [mount for mount in _volume_mounts(self.specs) if mount.source == volume and mount.files]
-        return self.node.compare(volume, keys, running)
+        self.node.running = _volume_mounts(self.specs)
+        return self.node.compare(volume, keys)
+
+    def end(self, specs: list[dict], running: list[dict]) -> None:
+        """End the tasks with `specs`, beside those with the specs `running`."""
+        self.node.running = _volume_mounts(running)
+        self.node.end(_volume_mounts(specs))
 
     def sent(self) -> dict[str, list[str]]:
         return {item.path: [str(entry.name) for entry in item.tree.entries[1:]] for item in self.result.archives}
+
+
+def _task(letter: str, mounts: list[Mount]) -> Task:
+    spec = TaskSpec(ContainerSpec(mounts=tuple(mounts)))
+    return Task(letter * 25, spec=spec, desired_state=TaskState.RUNNING, status=TaskStatus(state=TaskState.RUNNING))
 
 
 def _volume_mounts(specs: list[dict]) -> list[Mount]:

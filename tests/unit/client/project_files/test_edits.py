@@ -5,6 +5,7 @@ import os
 import shutil
 from contextlib import suppress
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -12,6 +13,7 @@ from core.docker.project_files import MAX_BYTES
 from pyswarm.client.compose.document import StackError
 from tests.support.file_operations import Died, counted
 from tests.unit.client.project_files.project import Project
+from worker.project_files import updates
 from worker.volumes.disk import GIVEN, REPLACED
 
 HTML = "./html:/www"
@@ -155,6 +157,37 @@ def test_update_that_is_cut_off_at_any_step_is_completed_or_undone(tmp_path, the
     assert last > 10
 
 
+@pytest.mark.parametrize(("mount", "volume"), [(HTML, "shop.html"), ("./html/index:/page", "shop.html.index")])
+def test_old_tasks_that_outlive_a_failed_release_get_their_files_back(project, mount, volume):
+    project.deploy(web=mount)
+    old, inode = project.specs, (project.node.data(volume) / "index").stat().st_ino
+    project.write("html/index", text="broken")
+    project.deploy(web=mount)
+    new = project.specs
+    for ended, running, text in ((old, new, "broken"), (new, old + new, "broken"), (new, old, "one")):
+        project.end(ended, running)
+        assert on_node(project, volume)["index"] == text
+    assert mount == HTML or (project.node.data(volume) / "index").stat().st_ino == inode
+
+
+@pytest.mark.parametrize("is_reverted", [False, True])
+def test_single_file_that_is_cut_off_while_it_is_overwritten_is_repaired(project, monkeypatch, is_reverted):
+    def write_part(source, target):
+        target.write(b"t")
+        raise Died
+
+    project.deploy(web="./html/index:/page")
+    first = project.specs
+    project.write("html/index", text="two")
+    project.deploy(web="./html/index:/page", starts=False)
+    with monkeypatch.context() as cut, suppress(Died):
+        cut.setattr(updates, "shutil", SimpleNamespace(copyfileobj=write_part))
+        project.start(project.specs)
+    assert on_node(project, "shop.html.index") == {"index": "tne"}
+    project.start(first if is_reverted else project.specs)
+    assert on_node(project, "shop.html.index") == {"index": "one" if is_reverted else "two"}
+
+
 def test_repeated_deployment_has_the_same_specs_before_a_task_has_started(project):
     project.deploy(web=HTML)
     edit(project)
@@ -165,7 +198,7 @@ def test_repeated_deployment_has_the_same_specs_before_a_task_has_started(projec
     assert project.specs == before
 
 
-def test_files_that_only_a_failed_migration_has_brought_are_undone_by_the_next_deployment(project):
+def test_edits_that_no_task_has_undone_are_undone_by_the_next_deployment(project):
     project.deploy(web=HTML)
     first = project.specs
     project.write("html/index", text="two")

@@ -1,7 +1,7 @@
 """Decides which snapshots of a backup repository stay. Nodes delete by these rules, and managers predict by them."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from itertools import pairwise
 from typing import NamedTuple, TypeVar
@@ -111,6 +111,19 @@ def expired_together(histories: Mapping[K, History], now: int) -> dict[K, list[B
         kept = set(history.snapshots).difference(expired[key])
         kept_pauses.update(item.at for item in kept if item.partners)
     return {key: [item for item in items if item.at not in kept_pauses] for key, items in expired.items()}
+
+
+def vanished(earlier: Snapshots, known: Snapshots, present: Snapshots, retention: Retention, now: int) -> Snapshots:
+    """Return the snapshots that a repository has lost. It had those that are `known`, and had lost the `earlier` ones.
+
+    Those that may have expired do not count. Neither do any if `present` may have been cut to MAX_SNAPSHOTS.
+    """
+    ids = {item.id for item in present}
+    gone = [item for item in known if item.id not in ids and item.tag == retention.tag]
+    history = sorted([*gone, *present], key=lambda item: item.at)
+    expired = gone if len(present) == MAX_SNAPSHOTS else replace(retention, doubts_gaps=False).expired(history, now)
+    lost = {*(item for item in earlier if item.id not in ids), *(item for item in gone if item not in expired)}
+    return sorted(lost, key=lambda item: item.at)[-MAX_SNAPSHOTS:]
 
 
 def listed(snapshots: Snapshots, owner: str) -> tuple[BackupSnapshot, ...]:

@@ -34,6 +34,9 @@ class AdminCalls:
     def request_run(self, ref: str, is_check: bool) -> NoReturn:
         raise AdminsOnly
 
+    def accept_loss(self, ref: str) -> NoReturn:
+        raise AdminsOnly
+
     def update_router(
         self, version: int, spec: RouterSpec, restart: bool = False, renew_image: bool = False, by: str = ""
     ) -> NoReturn:

@@ -213,6 +213,11 @@ class LeaderApi(Protocol):
         """Let the leader check a backup target, or back the cluster up to it. The target's object shows the result."""
         ...
 
+    @repeatable_write
+    async def accept_loss(self, ref: str) -> None:
+        """End the error about the snapshots that have vanished from a backup target."""
+        ...
+
     @write
     async def update_router(
         self, version: int, spec: RouterSpec, restart: bool = False, renew_image: bool = False, by: str = ""

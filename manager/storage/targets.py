@@ -7,12 +7,15 @@ from typing import NamedTuple
 from core.clock import SECOND
 from core.errors import FailedPrecondition
 from core.model import BackupTarget, Volume, VolumeJobStatus, VolumeRuns
+from core.settings.retention import Retention, Snapshots, vanished
 from core.settings.volumes import BackupPlan, parse_backup
+from core.words import pluralize, shortened
 from manager.finding import CLUSTER, Code, Finding, Severity, Subject, SubjectKind
 from manager.state.store import Transaction, View, lookup
+from manager.storage.volumes.advice import time_of
 from manager.storage.volumes.commands import check_target_unused
 from manager.storage.volumes.problems import of_runs
-from manager.storage.volumes.runs import due_time, finished, started
+from manager.storage.volumes.runs import due_time, finished, started, with_vanished
 
 CLUSTER_REPOSITORY = "_cluster"
 """No volume can have this name."""
@@ -23,6 +26,8 @@ REQUESTED = "requested"
 _CHECK_INTERVAL = 7 * 24 * 3600 * SECOND
 _CHECK_RETRY = 3600 * SECOND
 _WHOLE = "1/1"
+_LONGEST_LIST = 200
+"""In bytes."""
 
 
 class CheckFailure(NamedTuple):
@@ -107,9 +112,55 @@ def repositories_on(view: View, target: BackupTarget) -> list[str]:
 
     A repository that only the volume's home can read has a finding already.
     """
-    volumes = (item for item in view.all(Volume) if item.snapshots and not (item.removed or item.backup_check.failures))
-    names = sorted(volume.spec.name for volume in volumes if volume.backup.place.lower() == target.spec.name.lower())
-    return [CLUSTER_REPOSITORY] * bool(target.cluster_backup.data_at) + names
+    names = [item.spec.name for item in _volumes_on(view, target) if item.snapshots and not item.backup_check.failures]
+    return [CLUSTER_REPOSITORY] * bool(target.cluster_backup.data_at) + sorted(names)
+
+
+def _volumes_on(view: View, target: BackupTarget) -> list[Volume]:
+    name = target.spec.name.lower()
+    return [volume for volume in view.all(Volume) if volume.backup.place.lower() == name and not volume.removed]
+
+
+def known_snapshots(view: View, target: BackupTarget, name: str) -> Snapshots:
+    """Return the snapshots that the named repository had after its last backup."""
+    if name == CLUSTER_REPOSITORY:
+        return (view.get(BackupTarget, target.id) or target).cluster_snapshots
+    volume = view.named(Volume, name)
+    return volume.snapshots if volume is not None else ()
+
+
+def cluster_backup_with_vanished(view: View, target: BackupTarget, present: Snapshots, now: int) -> VolumeRuns:
+    """Like `with_vanished`, for the cluster's own backups."""
+    assert view.cluster is not None
+    planned, runs = cluster_plan(view), target.cluster_backup
+    retention = Retention(view.cluster.backup_tag, planned[1].keep if planned is not None else {})
+    return replace(runs, vanished=tuple(vanished(runs.vanished, target.cluster_snapshots, present, retention, now)))
+
+
+def record_listing(tx: Transaction, target_id: str, name: str, known: Snapshots, present: Snapshots, now: int) -> int:
+    """Store which of the `known` snapshots a check has not found in a repository. Return how many have vanished."""
+    target, volume = tx.get(BackupTarget, target_id), tx.named(Volume, name)
+    if target is None or known_snapshots(tx, target, name) != known:  # a backup has listed them meanwhile
+        return 0
+    if volume is None:
+        runs = cluster_backup_with_vanished(tx, target, present, now)
+        tx.change(target, cluster_backup=runs)
+    else:
+        runs = with_vanished(volume, present, now)
+        tx.change(volume, backup=runs)
+    return len(runs.vanished)
+
+
+def accept_loss(tx: Transaction, ref: str) -> None:
+    """Forget the snapshots that have vanished from a target. Raises NotFound."""
+    target = lookup(tx, BackupTarget, ref)
+    runs = target.cluster_backup
+    kept = tuple(item for item in target.cluster_snapshots if item not in runs.vanished)
+    tx.change(target, cluster_backup=replace(runs, vanished=()), cluster_snapshots=kept)
+    for volume in _volumes_on(tx, target):
+        if lost := volume.backup.vanished:
+            kept = tuple(item for item in volume.snapshots if item not in lost)
+            tx.change(volume, backup=replace(volume.backup, vanished=()), snapshots=kept)
 
 
 def request_run(tx: Transaction, ref: str, is_check: bool, now: int) -> None:
@@ -140,6 +191,7 @@ def of_targets(view: View, now: int) -> Iterator[Finding]:
             remedy = "correct the cause, and try again"
             yield Finding(Code.BACKUP, Severity.WARNING, text, remedy, command="pyswarm backup", subject=CLUSTER)
     for target in view.all(BackupTarget):
+        yield from _of_vanished(view, target)
         if target.check.error and repositories_on(view, target):
             yield Finding(
                 Code.BACKUP,
@@ -149,3 +201,21 @@ def of_targets(view: View, now: int) -> Iterator[Finding]:
                 command=f"pyswarm volume target check {target.spec.name}",
                 subject=Subject(SubjectKind.BACKUP_TARGET, target.spec.name, target.id),
             )
+
+
+def _of_vanished(view: View, target: BackupTarget) -> Iterator[Finding]:
+    by_owner = {"the cluster": target.cluster_backup.vanished}
+    by_owner |= {f"volume {volume.spec.name}": volume.backup.vanished for volume in _volumes_on(view, target)}
+    times = [item.at for snapshots in by_owner.values() for item in snapshots]
+    if not times:
+        return
+    owners = shortened(", ".join(sorted(owner for owner in by_owner if by_owner[owner])), _LONGEST_LIST)
+    yield Finding(
+        Code.BACKUP,
+        Severity.ERROR,
+        f"backups of {owners} have vanished from {target.spec.name}: {len(times)} "
+        f"{pluralize(len(times), 'snapshot')}, up to {time_of(max(times))}",
+        "if the target's disk is not mounted, mount it and back up again. If the snapshots are lost for good",
+        command=f"pyswarm volume target accept-loss {target.spec.name}",
+        subject=Subject(SubjectKind.BACKUP_TARGET, target.spec.name, target.id),
+    )

@@ -31,6 +31,9 @@ class StorageCalls(ControlBase):
         now = self._clock.now()
         await self._replicator.update(lambda tx: targets.request_run(tx, ref, is_check, now))
 
+    async def accept_loss(self, ref: str) -> None:
+        await self._replicator.update(lambda tx: targets.accept_loss(tx, ref))
+
 
 def _by_name(view: View, command: VolumeCommand) -> VolumeCommand:
     """Return `command` with the volume's name in place of its id."""

@@ -18,7 +18,7 @@ from core.model import (
 )
 from core.settings.cron import DEFAULT_DEADLINE
 from core.settings.cron_times import Schedule
-from core.settings.retention import MAX_SNAPSHOTS, is_ahead, without_future
+from core.settings.retention import MAX_SNAPSHOTS, Retention, Snapshots, is_ahead, vanished, without_future
 from core.settings.stops import StopReason
 from core.settings.volumes import BACKUP_MODE, RESTIC, RSYNC, BackupPlan, StandbyPlan, settings_of
 from core.units import parse_duration
@@ -96,6 +96,7 @@ def with_backups(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
         status = backup_status(view, volume)
         if status.is_done and status.snapshots:
             snapshots = without_future(status.snapshots, max(now, status.data_at))
+            runs = with_vanished(volume, status.snapshots, max(now, status.data_at))
             volume = replace(volume, snapshots=tuple(snapshots[-MAX_SNAPSHOTS:]))
         if status.is_ready and (error := _why_no_stop(view, volume) or why_backup_waits(view, volume)):
             status = VolumeJobStatus(is_done=True, error=error)
@@ -114,6 +115,14 @@ def with_backups(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
             runs = finished(runs, VolumeJobStatus(error=error), now)
         due = _due_time(view, volume, runs, plan, now)
     return replace(volume, backup=runs), due
+
+
+def with_vanished(volume: Volume, present: Snapshots, now: int) -> VolumeRuns:
+    """Return the volume's backups with the snapshots that its repository has lost, which now has `present`."""
+    plan = settings_of(volume.labels).backup or BackupPlan(volume.backup.place)
+    retention = Retention.of_volume(volume.data_tag, plan, min_keep="")
+    lost = vanished(volume.backup.vanished, volume.snapshots, present, retention, now)
+    return replace(volume.backup, vanished=tuple(lost))
 
 
 def with_plan(volume: Volume, now: int) -> Volume:

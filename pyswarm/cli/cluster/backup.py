@@ -18,8 +18,9 @@ from core.words import pluralize, shortened
 from pyswarm.cli.cluster.options import advertise_option, listen_option
 from pyswarm.cli.cluster.swarm import STDIN, ensure_daemon, print_how_to_join
 from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.volume.calls import TARGETS, fail_if_vanished
 from pyswarm.cli.volume.waiting import run_on_target
-from pyswarm.client.connection import ApiPath, Client
+from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.errors import ApiError, unless_not_found
 from pyswarm.client.inputs.files import read_line, read_text
 from pyswarm.common import api
@@ -60,6 +61,7 @@ def backup(client: Client, file: Path | None, passphrase_file: str, force: bool,
         if plan is None or passphrase_file or force:
             raise click.UsageError("give FILE, or first schedule backups with `pyswarm update --backup TARGET`")
         run_on_target(client, plan.target, "backup")
+        fail_if_vanished(client.get(path_to(TARGETS, plan.target))["ClusterBackup"], plan.target)
         click.echo(f"The cluster is backed up to {plan.target}. Volumes have their own backups.")
         return
     _check_free(file, force)

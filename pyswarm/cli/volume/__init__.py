@@ -26,6 +26,7 @@ volume = Group(
 target = Group(
     "target",
     {
+        "accept-loss": (_TARGET, "accept_loss", "End the error about snapshots that have vanished"),
         "check": (_TARGET, "check", "Read the backups on a target back"),
         "create": (_TARGET, "create", "Create a backup target"),
         "inspect": (_TARGET, "inspect", "Display detailed information on one or more backup targets"),

@@ -73,3 +73,12 @@ def request_action(client: Client, name: str, action: str, **fields: object) -> 
 
 def print_problems(volumes: Iterable[api.Volume]) -> None:
     print_warnings(problem for volume in volumes for problem in volume.get("Problems") or ())
+
+
+def fail_if_vanished(runs: api.Runs, target: str) -> None:
+    """Raise click.ClickException if the target has lost snapshots of these backups."""
+    if lost := runs.get("Vanished"):
+        raise click.ClickException(
+            f"the new backup is stored, but earlier ones have vanished from {target} ({len(lost)} in all). If they are "
+            f"lost for good, run `pyswarm volume target accept-loss {target}`"
+        )

@@ -13,6 +13,7 @@ from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.completion import complete_nodes
 from pyswarm.cli.volume.calls import (
     complete_targets,
+    fail_if_vanished,
     find_volume,
     full_volume_name,
     node_is_off_option,
@@ -94,10 +95,11 @@ def backup(client: Client, name: str, detach: bool) -> None:
         print_text(f"Its containers were paused for {pause}.")
     print_warnings(
         f"its tasks also use {other}, which is backed up at other moments. One pause for both needs the same backup "
-        "target and mode, and pyswarm 0.5 on their node and on all managers"
+        "target and mode"
         for other in volume["Backup"].get("Apart", ())
     )
     print_problems([volume])
+    fail_if_vanished(volume["Backup"], volume["Backup"]["Target"])
     if state == BackupState.UNREADABLE:
         raise click.exceptions.Exit(1)
 

@@ -122,6 +122,14 @@ def check(client: Client, reference: str) -> None:
     print_text(f"The backups on {reference} are intact.")
 
 
+@command("accept-loss", "Confirm that the snapshots which have vanished from a target are lost, and end the error.")
+@click.argument("reference", metavar="TARGET", shell_complete=complete_targets)
+@click.pass_obj
+def accept_loss(client: Client, reference: str) -> None:
+    client.post(f"{path_to(TARGETS, reference)}/accept-loss")
+    click.echo(reference)
+
+
 @command("rm", "Remove one or more backup targets. The backups that are stored there are kept.")
 @_targets_argument
 @click.pass_obj

@@ -53,6 +53,8 @@ class Runs(TypedDict):
     """The other volumes of its tasks that are copied at other moments."""
     Check: NotRequired[BackupCheck]
     """Only for backups."""
+    Vanished: NotRequired[list[str]]
+    """The ids of the snapshots that the target has lost."""
 
 
 class BackupProgress(TypedDict, total=False):

@@ -174,6 +174,7 @@ ROUTES: tuple[Route, ...] = (
     *_object_routes("/pyswarm/backup-targets", BackupTarget),
     ("POST", "/pyswarm/backup-targets/{ref}/update", objects.of[BackupTarget].update),
     *(("POST", f"/pyswarm/backup-targets/{{ref}}/{action}", backup.request_run) for action in ("backup", "check")),
+    ("POST", "/pyswarm/backup-targets/{ref}/accept-loss", backup.accept_loss),
     ("POST", "/pyswarm/blobs/missing", blobs.missing),
     ("PUT", "/pyswarm/blobs/{digest}", blobs.upload),
     ("POST", "/pyswarm/images", images.create),

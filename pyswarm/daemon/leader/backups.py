@@ -16,7 +16,8 @@ from core.errors import PyswarmError
 from core.faults import describe
 from core.ids import new_id
 from core.model import BackupTarget, Image, VolumeJobStatus
-from core.settings.retention import Retention
+from core.model.backups import owner_in
+from core.settings.retention import Retention, listed
 from core.settings.volumes import BackupPlan, parse_min_keep
 from manager.images.orders import order_for
 from manager.images.usage import users_by_image
@@ -28,7 +29,7 @@ from pyswarm.daemon.leader import WITHOUT_QUORUM, snapshots
 from pyswarm.daemon.node_api import LocalImages
 from worker.volumes import expiry, trees
 from worker.volumes.interfaces import VolumeError
-from worker.volumes.restic import Repository, ResticError
+from worker.volumes.restic import Repository, ResticError, stored_snapshots
 
 _POLL_SECONDS = 2.0
 _FAILURES = (VolumeError, OSError, PyswarmError)
@@ -94,7 +95,9 @@ class TargetRuns:
             if stored.run_id == targets.REQUESTED:
                 return item
             if status.data_at:
+                stored = targets.cluster_backup_with_vanished(self._store, item, status.snapshots, now)
                 stored = replace(stored, hostname="" if status.is_remote else os.uname().nodename)
+                item = replace(item, cluster_snapshots=status.snapshots)
             return replace(item, cluster_backup=finished(stored, status, self._manager.clock.now()))
 
         await self._change(target, record)
@@ -111,7 +114,9 @@ class TargetRuns:
         write = partial(snapshots.write, repository, self._store, managers, folders.work, folders.run, now, is_manual)
         await expiry.making_room({repository: self._retention(target, plan)}, write)
         error = await expiry.apply_retention({repository: self._retention(target, plan)}) or lacks
-        return VolumeJobStatus(error=error, data_at=now, is_remote=await repository.is_remote())
+        tag = self._retention(target, plan).tag
+        own = listed([item for item in await repository.snapshots() if item.tag == tag], owner_in(tag))
+        return VolumeJobStatus(error=error, data_at=now, snapshots=own, is_remote=await repository.is_remote())
 
     def _retention(self, target: BackupTarget, plan: BackupPlan) -> Retention:
         assert self._store.cluster is not None
@@ -170,6 +175,8 @@ class TargetRuns:
         is_open = False
         try:
             repository = self._repository(target, name)
+            if count := await self._count_vanished(target, name, repository):
+                return targets.CheckFailure(name, f"{count} of its snapshots cannot be found")
             await repository.open()
             is_open = True
             await repository.check(part)
@@ -177,6 +184,14 @@ class TargetRuns:
             is_damage = is_open and isinstance(error, ResticError) and error.fault is None
             return targets.CheckFailure(name, self._explained(error), is_damage)
         return None
+
+    async def _count_vanished(self, target: BackupTarget, name: str, repository: Repository) -> int:
+        known = targets.known_snapshots(self._store, target, name)
+        present = await stored_snapshots(repository)
+        now = self._manager.clock.now()
+        return await self._manager.replicator.update(
+            lambda tx: targets.record_listing(tx, target.id, name, known, present, now)
+        )
 
     def _repository(self, target: BackupTarget, name: str) -> Repository:
         if (secret := self._store.secret_by_name(target.spec.secret)) is None:

@@ -209,6 +209,7 @@ def _show_runs(runs: VolumeRuns, plan: Plan | None, now: int) -> api.Runs:
             Waiting=problems.why_run_waits(runs),
             Pause=runs.pause,
             Partners=list(runs.partners),
+            Vanished=[item.id for item in runs.vanished],
         ),
         "Error": runs.error,
         "Overdue": plan is not None and is_overdue(runs, plan, now),

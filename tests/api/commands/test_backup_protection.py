@@ -1,5 +1,6 @@
 """The commands that could delete backups, lock them, or restore those of another cluster."""
 
+import asyncio
 import json
 from dataclasses import replace
 
@@ -141,3 +142,21 @@ async def test_new_target_warns_of_a_false_comment_and_of_the_ssh_key(pyswarm, c
     assert "in line 3 of the secret keys" in warnings
     assert "root's SSH key, which is lost with them" in warnings
     assert "hunter2" not in warnings
+
+
+async def test_vanished_snapshots_fail_backups_and_status_until_the_loss_is_accepted(pyswarm, agents):
+    async def back_up():
+        command = asyncio.create_task(pyswarm.run("volume", "backup", "data"))
+        while not command.done():
+            await agents.follow_orders()  # reports only the new snapshot
+            await asyncio.wait([command], timeout=0.03)
+        return command.result()
+
+    failed = await back_up()
+    assert (failed.exit, "earlier ones have vanished from nas (10 in all)" in failed.stderr) == (1, True)
+    status = await pyswarm.run("status")
+    assert (status.exit != 0, "pyswarm volume target accept-loss nas" in status.stdout) == (True, True)
+    assert (await pyswarm.run("volume", "target", "accept-loss", "other")).exit == 1
+    await pyswarm("volume", "target", "accept-loss", "nas")
+    assert (await back_up()).exit == 0
+    assert "vanished" not in (await pyswarm.run("status")).stdout

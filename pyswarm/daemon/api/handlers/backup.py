@@ -118,6 +118,12 @@ async def request_run(request: web.Request) -> web.Response:
     return done(204)
 
 
+async def accept_loss(request: web.Request) -> web.Response:
+    """End the error about the snapshots that have vanished from a target."""
+    await control(request).accept_loss(request.match_info["ref"])
+    return done(204)
+
+
 async def _body(request: web.Request) -> AsyncIterator[bytes]:
     try:
         async for piece in request.content.iter_chunked(_PIECE):

@@ -42,6 +42,7 @@ from manager.rules.stopped import is_stopped, start_command
 from manager.rules.tasks import counts_as_running, host_of, is_dirty, is_live, replicas_of, service_for, without_trial
 from manager.rules.waits import lost_migration, unknown_end
 from manager.state.store import View
+from manager.storage.migrations import of_replaced_data
 from manager.storage.volumes import findings
 from manager.storage.volumes.unnamed_findings import of_used_data
 from manager.teams import policy
@@ -92,6 +93,7 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
         *findings.replacements(view, service),
         *of_used_data(view, service),
         *findings.transfers(view, service),
+        *of_replaced_data(view, service),
         *policy.findings_of(view, service),
     ]
     if not is_sidecar(service):

@@ -161,18 +161,11 @@ def commands(view: View, proposal: Proposal) -> Iterator[Hazard]:
 
 
 def _replacement(view: View, volume: Volume, services: Sequence[Service], other_data: str) -> Iterator[Hazard]:
-    completed = [service.spec.name for service in services if _has_ended(view, service)]
-    if running := ", ".join(service.spec.name for service in services if service.spec.name not in completed):
+    if running := ", ".join(service.spec.name for service in services if not _has_ended(view, service)):
         yield Hazard(
             HazardCode.HIDDEN,
             f"the tasks of {running} restart with {other_data}, without the present data of "
             f"volume {volume.spec.name} on {volume.hostname}",
-        )
-    for name in completed:
-        yield Hazard(
-            HazardCode.HIDDEN,
-            f"{name} has completed, and does not run again for {other_data}. If it must, as a migration may, run "
-            f"`pyswarm service update --force {name}` afterwards",
         )
 
 

@@ -30,6 +30,8 @@ def only_repeats(view: View, release: Release) -> bool:
     members = changed_services(release)
     if release.is_rollback or any(member.action != Action.RUN or member.was_stopped for member in members):
         return False
+    if any(member.replaced_volumes for member in members):
+        return False
     services = services_of(view, release.stack)
     if any(state_of(services[member.name]) in HALTED for member in members):
         return True

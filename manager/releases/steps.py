@@ -306,7 +306,8 @@ def _update(
     is_revert = release.state == State.REVERTING
     spec = with_credentials(spec, current=service.spec, view=tx)  # the service has the newest login
     force_update = force_update_of(release, spec, service)
-    if member.is_one_shot and _must_run_again(tx, service, spec):
+    is_due_again = bool(member.replaced_volumes) and not is_revert and not spec.mode.is_job
+    if is_due_again or (member.is_one_shot and _must_run_again(tx, service, spec)):
         force_update += 1
     spec = replace(spec, task=replace(spec.task, force_update=force_update))
     is_return = is_revert or release.is_rollback

@@ -43,6 +43,7 @@ from manager.rules.stopped import awaits_first_start, is_stopped, with_dependenc
 from manager.rules.teams import keeps_credentials
 from manager.scheduler.memory import MemoryUse
 from manager.state.store import View
+from manager.storage.migrations import replaced_volumes
 from manager.storage.volumes.problems import check_backup_targets
 from manager.transactions.networks import with_network_ids
 from manager.validation import validate_service_spec
@@ -137,7 +138,8 @@ class _Plan:
         if self._request.options.is_restart and name in self._goal.specs:
             action = Action.RUN
         was_stopped = name in self._stopped
-        if was_stopped and action == Action.KEEP:
+        replaced = replaced_volumes(self._view, service) if service is not None and name in self._goal.specs else ()
+        if (was_stopped or replaced) and action == Action.KEEP:
             action = Action.RUN
         if runs_once and self._request.is_rollback and not self._request.run_jobs:
             action = _WITHOUT_RUN.get(action, action)
@@ -152,7 +154,7 @@ class _Plan:
         replicas = count_of(service.spec) if service else None
         member = ReleasedService(name, action, is_one_shot, had_completed, replicas=replicas, was_stopped=was_stopped)
         if action not in _UNCHANGED:
-            self.changed.append(replace(member, after=self._after.get(name, ())))
+            self.changed.append(replace(member, after=self._after.get(name, ()), replaced_volumes=replaced))
             if earlier is not None:
                 self.earlier[name] = earlier
         elif name in self.wanted or action == Action.SKIP:

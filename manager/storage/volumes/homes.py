@@ -130,6 +130,7 @@ def with_other_data(volume: Volume, home: Node | None, now: int, *, has_data: bo
     return replace(
         changed,
         first_generation=changed.generation,
+        replaced_at=now if volume.has_data or has_data else volume.replaced_at,
         transfer=transfer,
         backup=VolumeRuns(place=volume.backup.place),
         standby=VolumeRuns(place=volume.standby.place),

@@ -38,6 +38,7 @@ def awaiting_restore(volume: Volume, snapshots: Sequence[BackupSnapshot], now: i
         snapshots=known,
         backup=replace(volume.backup, run_id="", place=target_of(volume), data_at=data_at),
         awaits_restore=True,
+        replaced_at=now,
     )
 
 

@@ -264,6 +264,8 @@ class ReleasedService(ReleaseProgress, ReleaseSpecs):
     NotReverted: NotRequired[str]
     Volumes: NotRequired[list[str]]
     """After a failure, the volumes whose data the new image may have converted."""
+    ReplacedVolumes: NotRequired[list[str]]
+    """For a migration: the volumes whose data was replaced after its last run."""
     Conflict: NotRequired[str]
     """Why the service is removed before the others change."""
     Plan: NotRequired[UpdatePlan]

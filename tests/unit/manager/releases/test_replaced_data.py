@@ -1,0 +1,99 @@
+"""A migration is due again after its data was restored, adopted or forgotten."""
+
+from dataclasses import replace
+
+import pytest
+
+from core.model import DependencyCondition, LocalVolume, ServiceDependency, TaskState, VolumeAction
+from core.model import VolumeJobKind as Job
+from core.settings.labels import STACK
+from core.settings.releases import State
+from manager.diagnosis import status_of
+from manager.rules.releases import changed_services, newest_release
+from manager.rules.tasks import is_live
+from tests.support.memory.releases import migration, request_for, server, submit
+from tests.support.memory.volume_cluster import VolumeCluster, mount, using
+
+ON_DB = (ServiceDependency("db", DependencyCondition.SERVICE_STARTED, True),)
+MOUNTING = replace(using(mount()).task.container, image="m:1")
+MIGRATIONS = {
+    "depends on the database": replace(migration("m:1"), depends_on=ON_DB),
+    "mounts the volume": replace(migration("m:1"), task=replace(migration("m:1").task, container=MOUNTING)),
+    "names no data": migration("m:1"),
+    "is a job": replace(migration("m:1", is_job=True), depends_on=ON_DB),
+}
+USUAL = MIGRATIONS["depends on the database"]
+
+
+class Stack(VolumeCluster):
+    def __init__(self, migrate, after="migrate"):
+        super().__init__()
+        self.add_target()
+        owners = (using(mount()), using(mount("uploads"), name="files"))
+        web = server("web", "web:1", replicas=0, after=after)
+        self._specs = (*(replace(spec, labels={STACK: "shop"}) for spec in owners), migrate, web)
+        assert self.deploy_again() == 1
+
+    def deploy_again(self):
+        """Return how often the migration has run."""
+        submit(self, request_for(*self._specs))
+        runs = 0
+        for _ in range(8):
+            self.wait(5)
+            self.follow()
+            migrate = self.store.service_by_name("migrate")
+            for task in filter(is_live, list(self.store.tasks_of_service(migrate.id)) if migrate else ()):
+                if task.status.state is TaskState.RUNNING:
+                    self.report(task.id, TaskState.COMPLETE)
+                    runs += 1
+        assert newest_release(self.store, "shop").state == State.SUCCEEDED
+        return runs
+
+    def warnings(self):
+        self.wait(1)
+        self.follow()
+        findings = status_of(self.store, self.named("migrate"), self.now).findings
+        return [item.message for item in findings if "was replaced" in item.message]
+
+
+def restore(stack, name="data"):
+    stack.command(VolumeAction.RESTORE, name, target="offsite")
+    stack.respond(Job.RESTORE)
+    stack.follow()
+
+
+def adopt(stack):
+    other = stack.other_node()
+    stack.report_volumes(other, volumes=(*stack.node(other).volumes.volumes, LocalVolume("data")))
+    stack.command(VolumeAction.ADOPT, node=other)
+
+
+def forget(stack):
+    stack.command(VolumeAction.FORGET)
+
+
+@pytest.mark.parametrize("change", [restore, adopt, forget])
+@pytest.mark.parametrize("migrate", MIGRATIONS.values(), ids=MIGRATIONS)
+def test_next_deployment_runs_the_migration_and_status_says_so_until_then(migrate, change):
+    stack = Stack(migrate)
+    assert stack.warnings() == []
+    change(stack)
+    assert stack.warnings() == ["migrate has not run since the data of data was replaced"]
+    assert stack.deploy_again() == 1
+    (member,) = changed_services(newest_release(stack.store, "shop"))
+    assert (member.name, member.replaced_volumes, stack.warnings()) == ("migrate", ("data",), [])
+    assert stack.deploy_again() == migrate.mode.is_job
+
+
+def test_migration_that_no_service_awaits_runs_again_too():
+    stack = Stack(USUAL, after="")
+    restore(stack)
+    assert (stack.deploy_again(), stack.warnings()) == (1, [])
+
+
+def test_move_and_restore_of_other_data_repeat_nothing():
+    stack = Stack(USUAL)
+    restore(stack, "uploads")
+    stack.command(VolumeAction.MOVE)
+    stack.finish_move()
+    assert (stack.warnings(), stack.deploy_again()) == ([], 0)

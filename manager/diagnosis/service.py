@@ -143,7 +143,7 @@ def _with_remedy_for_router(finding: Finding) -> Finding:
 def _halted(view: View, service: Service) -> Iterator[Finding]:
     tasks = list(view.tasks_of_service(service.id))
     if not tasks:  # as after a restore of the cluster
-        message = f"{service.spec.name} does not run, because it belongs to or depends on a release that was undone"
+        message = f"{service.spec.name} does not run after the restore: it had finished, or its release was undone"
         yield Finding(Code.NOT_RESTARTED, Severity.NOTE, message, "the next deployment runs it")
     elif lost := lost_migration(view, service):
         advice = "check whether it has left half of its work. The next deployment runs it"

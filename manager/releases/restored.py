@@ -1,24 +1,58 @@
-"""Decides which one-shot services run again in a restored cluster, which has lost the tasks with their results.
+"""Decides which one-shot services run in a restored cluster. Those that had finished stay finished.
 
-A volume's backup can be older than the last migration, so the migration of the version that serves runs again.
+A volume's backup can be older than the last migration. If that is restored too, the migration that serves runs again.
 """
 
 from collections.abc import Sequence
 from dataclasses import replace
 
-from core.model import DependencyCondition, Release, Service
+from core.model import Release, Service, ServiceMode, Task, TaskState
 from core.settings.labels import STACK
 from core.settings.releases import Action, Revert, State
-from manager.orchestrator.start_conditions import with_wait
+from manager.orchestrator.start_conditions import has_completed, with_wait
 from manager.releases.one_shots import ran_to_completion
 from manager.rules.releases import is_first, releases_of, without_restarts
 from manager.rules.sidecars import is_sidecar
+from manager.rules.tasks import ended_by_itself, is_dead, is_live
 from manager.state.store import Transaction, View
+from manager.storage.migrations import awaited_by, is_awaited, lacks_home, replaced_volumes
 
 _IN_EFFECT = (State.WAITING, State.RUNNING, State.SUCCEEDED)
 
 
-def one_shots_in(view: View) -> list[Service]:
+def delete_unfinished_tasks(tx: Transaction) -> None:
+    """Delete all tasks, except for those that show the results of one-shot services."""
+    one_shots = _one_shots_in(tx)
+    finished = {item.id for item in one_shots if _stays_finished(tx, item)}
+    jobs = {item.id for item in one_shots if item.spec.mode is ServiceMode.REPLICATED_JOB}
+    for task in list(tx.tasks()):
+        is_done_slot = task.service_id in jobs and task.status.state is TaskState.COMPLETE
+        if not (is_done_slot or (task.service_id in finished and is_dead(task))):
+            tx.delete(Task, task.id)
+    for service in one_shots:
+        if service.id in finished and service.spec.mode is ServiceMode.GLOBAL_JOB:
+            tx.change(service, halted=True)  # all nodes are new, so it would run on each
+    _hold_back(tx, [item for item in one_shots if item.id not in finished])
+
+
+def _stays_finished(view: View, service: Service) -> bool:
+    tasks = list(view.tasks_of_service(service.id))
+    if any(map(is_live, tasks)):
+        return False
+    return has_completed(view, service) or any(map(ended_by_itself, tasks))
+
+
+def repeat_migrations(tx: Transaction) -> None:
+    """Run the migrations again whose volumes are being restored, or start empty because they have no home."""
+    migrations = [item for item in _one_shots_in(tx) if is_awaited(tx, item) and has_completed(tx, item)]
+    due = [item for item in migrations if replaced_volumes(tx, item) or lacks_home(tx, item)]
+    for service in due:
+        for task in list(tx.tasks_of_service(service.id)):
+            tx.delete(Task, task.id)
+    _hold_back(tx, due)
+
+
+def _one_shots_in(view: View) -> list[Service]:
     """Return the services that run to completion. Call this while their tasks exist."""
     awaited = _awaited_in(view)
 
@@ -31,14 +65,14 @@ def one_shots_in(view: View) -> list[Service]:
     return list(filter(is_one_shot, view.services()))
 
 
-def hold_back(tx: Transaction, one_shots: Sequence[Service]) -> None:
+def _hold_back(tx: Transaction, one_shots: Sequence[Service]) -> None:
     """Halt the one-shot services of undone releases, and let the others wait for their dependencies.
 
     Call this after the tasks were deleted. Other services do not wait, so a migration that fails causes no outage.
     """
     awaited = _awaited_in(tx)
     halted = {item.spec.name for item in one_shots if item.halted or _is_undone(tx, item, item.spec.name in awaited)}
-    while blocked := {item.spec.name for item in one_shots if _awaited_by(item) & halted} - halted:
+    while blocked := {item.spec.name for item in one_shots if awaited_by(item) & halted} - halted:
         halted |= blocked
     for service in one_shots:
         if service.spec.name in halted:
@@ -74,10 +108,4 @@ def _keeps_its_specs(release: Release) -> bool:
 
 
 def _awaited_in(view: View) -> set[str]:
-    return {name for service in view.services() for name in _awaited_by(service)}
-
-
-def _awaited_by(service: Service) -> set[str]:
-    """Return the names of the services whose completion this one depends on."""
-    completed = DependencyCondition.SERVICE_COMPLETED_SUCCESSFULLY
-    return {item.service for item in service.spec.depends_on if item.condition is completed}
+    return {name for service in view.services() for name in awaited_by(service)}

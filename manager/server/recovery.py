@@ -30,7 +30,6 @@ from core.model import (
     Router,
     Secret,
     Service,
-    Task,
     User,
     Volume,
 )
@@ -40,7 +39,7 @@ from identity.credentials import Credentials
 from identity.keys import new_key_and_csr
 from identity.model import NodeIdentity
 from manager.ca import first_manager, rotate_tokens, with_removed_node
-from manager.releases.restored import hold_back, one_shots_in
+from manager.releases.restored import delete_unfinished_tasks, repeat_migrations
 from manager.rules.nodes import hostname_of
 from manager.rules.releases import newest_release
 from manager.state.backup import BlobData, read_copy
@@ -144,20 +143,19 @@ def start_from(
 
 
 def with_first_node(tx: Transaction, first: Node, now: int, blobs: Set[str] = frozenset()) -> None:
-    """Replace all nodes by `first`. Delete all tasks, so that the orchestrators create new tasks.
+    """Replace all nodes by `first`. Delete the unfinished tasks, so that the orchestrators create new tasks.
 
     Refuse the old nodes, so that no node belongs to two clusters. The join tokens in the backup may have leaked, so
-    replace them. Drop users' tokens, which may have been revoked since. `first` becomes the holder of the images whose
-    digests are all in `blobs`. New backups get other tags than those of the original cluster, which may still run.
+    replace them. Drop users' tokens and suspend their logins through OIDC: both may have been revoked since. `first`
+    becomes the holder of the images whose digests are all in `blobs`. New backups get other tags than those of the
+    original cluster, which may still run.
     """
     cluster = rotate_tokens(_cluster(tx), worker=True, manager=True)
     cluster = replace(cluster, restored_at=now, former_nodes=_labels_of_nodes(tx))
     for volume in tx.all(Volume):
         tx.change(volume, cluster_restores=(*volume.cluster_restores, now))
-    one_shots = one_shots_in(tx)
-    for task in list(tx.tasks()):
-        tx.delete(Task, task.id)
-    hold_back(tx, one_shots)
+    delete_unfinished_tasks(tx)
+    repeat_migrations(tx)
     for job in [service for service in tx.services() if service.cron is not None]:
         tx.update(restored(job, now))
     for release in tx.all(Release):
@@ -167,7 +165,8 @@ def with_first_node(tx: Transaction, first: Node, now: int, blobs: Set[str] = fr
         cluster = with_removed_node(cluster, node, now)
         tx.delete(Node, node.id)
     for user in tx.all(User):
-        tx.change(user, tokens=())
+        has_oidc = bool(user.spec.email or user.spec.account or user.spec.issuer)
+        tx.change(user, tokens=(), spec=replace(user.spec, is_suspended=has_oidc))
     for image in tx.all(Image):
         is_restored = all(blob.digest in blobs for blob in image.spec.blobs)
         tx.update(replace(image, holders=(ImageHolder(first.id, now),) if is_restored else ()))
@@ -208,6 +207,7 @@ def recover(
     for volume in tx.all(Volume):
         if volume.spec.name in volumes:
             tx.update(awaiting_restore(volume, volumes[volume.spec.name], now))
+    repeat_migrations(tx)
     if is_trial:
         _make_passive(tx)
 

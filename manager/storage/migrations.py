@@ -4,9 +4,11 @@ from collections.abc import Iterator
 
 from core.model import DependencyCondition, Service, Task, TaskState, Volume
 from core.settings.labels import STACK
+from core.settings.one_offs import ONE_OFF
 from manager.finding import Code, Finding, Severity
 from manager.orchestrator.start_conditions import has_completed
 from manager.rules.bindings import bindings_of, size_of
+from manager.rules.data import data_mounts, unbound_data
 from manager.rules.releases import services_of
 from manager.rules.sidecars import is_sidecar
 from manager.rules.stopped import is_stopped
@@ -15,14 +17,14 @@ from manager.state.store import View
 
 
 def replaced_volumes(view: View, service: Service) -> tuple[str, ...]:
-    """Return the names of the volumes that got other data after a stack's one-shot service had completed."""
-    if STACK not in service.spec.labels or service.cron is not None or is_sidecar(service) or is_stopped(view, service):
+    """Return the names of the volumes that got other data after a one-shot service had completed."""
+    if ONE_OFF in service.spec.labels or service.cron is not None or is_sidecar(service) or is_stopped(view, service):
         return ()
     tasks = list(view.tasks_of_service(service.id))
     if any(map(is_live, tasks)) or not has_completed(view, service):
         return ()
     ended_at = max((_end_of(task) for task in tasks if task.status.state is TaskState.COMPLETE), default=0)
-    volumes = _data_of(view, service) if ended_at else ()
+    volumes = [volume for user in _data_users(view, service) for volume in _volumes_of(view, user)] if ended_at else []
     return tuple(sorted({item.spec.name for item in volumes if max(item.restored_at, item.replaced_at) >= ended_at}))
 
 
@@ -31,20 +33,24 @@ def _end_of(task: Task) -> int:
     return max(task.meta.created_at, min(task.status.timestamp, task.meta.updated_at))
 
 
-def _data_of(view: View, service: Service) -> list[Volume]:
-    """Return the volumes of the service and of those that it depends on, directly or through others.
+def lacks_home(view: View, service: Service) -> bool:
+    """Return whether a volume of the migration's data stays behind when its tasks go to another node."""
+    return any(mount.is_volume for user in _data_users(view, service) for mount in unbound_data(view, user))
 
-    A migration that names no data may still reach a database of its stack, so it gets all of the stack's volumes.
+
+def _data_users(view: View, service: Service) -> list[Service]:
+    """Return the service and those that it depends on, directly or through others.
+
+    If these have no volume, a migration may still reach a database of its stack. Then return all its services.
     """
     users = [service]
     for user in users:
         needed = (view.service_by_name(dependency.service) for dependency in user.spec.depends_on)
         users += [other for other in needed if other is not None and other not in users]
-    volumes = [volume for user in users for volume in _volumes_of(view, user)]
-    if volumes or not is_awaited(view, service):
-        return volumes
-    stack = services_of(view, service.spec.labels[STACK])
-    return [volume for user in stack.values() for volume in _volumes_of(view, user)]
+    has_volumes = any(mount.is_volume for user in users for mount in data_mounts(view, user))
+    if has_volumes or not is_awaited(view, service):
+        return users
+    return list(services_of(view, service.spec.labels.get(STACK, "")).values())
 
 
 def _volumes_of(view: View, service: Service) -> Iterator[Volume]:
@@ -68,7 +74,12 @@ def awaited_by(service: Service) -> set[str]:
 
 
 def of_replaced_data(view: View, service: Service) -> Iterator[Finding]:
-    if names := replaced_volumes(view, service):
-        message = f"{service.spec.name} has not run since the data of {', '.join(names)} was replaced"
-        remedy = "if it is a migration, the data may lack its changes. The next deployment runs it"
-        yield Finding(Code.NOT_RESTARTED, Severity.WARNING, message, remedy)
+    name, volumes = service.spec.name, replaced_volumes(view, service)
+    if not volumes:
+        return
+    message = f"{name} has not run since the data of {', '.join(volumes)} was replaced"
+    way = "The next deployment runs it"
+    if STACK not in service.spec.labels:
+        way = f"Run it with `pyswarm service update --force {name}`, or remove it"
+    remedy = f"if it is a migration, the data may lack its changes. {way}"
+    yield Finding(Code.NOT_RESTARTED, Severity.WARNING, message, remedy)

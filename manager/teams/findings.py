@@ -1,9 +1,10 @@
-"""Findings about tokens that must be replaced. Only an admin can do that."""
+"""Findings about tokens that must be replaced, and about suspended logins. Only an admin can fix these."""
 
 from collections.abc import Iterable, Iterator
 
 from core.clock import SECOND
 from core.model import Token, User
+from core.words import shortened
 from manager.finding import Code, Finding, Severity, Subject, SubjectKind, roughly
 from manager.rules.teams import gateway_of
 from manager.state.store import View
@@ -11,12 +12,24 @@ from manager.teams.users import ID_LENGTH
 
 _WEEK = 7 * 24 * 3600 * SECOND
 _NOTICE = 2 * _WEEK
+_LONGEST_LIST = 200
+"""In bytes."""
 
 
 def of_tokens(view: View, now: int) -> Iterator[Finding]:
     """Yield a warning for each token near its end. It stays for a week, so that the expiry causes no all-clear."""
     if gateway_of(view) is None:
         return
+    if suspended := sorted(user.spec.name for user in view.all(User) if user.spec.is_suspended):
+        names = shortened(", ".join(suspended), _LONGEST_LIST)
+        yield Finding(
+            Code.TOKEN,
+            Severity.WARNING,
+            f"since the cluster's restore, these users cannot log in through OIDC: {names}",
+            "remove the users and grants that were removed after the backup, then confirm the others",
+            command="pyswarm user confirm --all",
+            subject=Subject(SubjectKind.CLUSTER, "users"),
+        )
     for user in view.all(User):
         for token in _last_of_each_device(user):
             left = token.expires_at - now

@@ -82,6 +82,11 @@ def change_tokens(tx: Transaction, change: TokenChange, now: int) -> None:
         raise InvalidToken
     if change.subject and user.subject not in ("", change.subject):
         raise Unauthenticated(f"the user {user.spec.name} belongs to another account of the provider")
+    if change.id_token is not None and user.spec.is_suspended:
+        raise Unauthenticated(
+            "logins through OIDC wait since the cluster was restored from a backup: ask an admin for "
+            f"`pyswarm user confirm {user.spec.name}`"
+        )
     used = valid_tokens(user.id_tokens, now)
     if change.id_token is not None:
         if any(token.digest == change.id_token.digest for token in user.id_tokens):

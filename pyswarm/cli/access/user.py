@@ -1,4 +1,4 @@
-"""`user add`, `update`, `invite`, `token`, `revoke`, `ls`, `inspect` and `rm`."""
+"""`user add`, `update`, `confirm`, `invite`, `token`, `revoke`, `ls`, `inspect` and `rm`."""
 
 from collections.abc import Sequence
 
@@ -35,6 +35,7 @@ user = Group(
     "user",
     {
         "add": (__name__, "add", "Add a user, and print an invitation"),
+        "confirm": (__name__, "confirm", "Allow logins through OIDC again after a restore"),
         "inspect": (__name__, "inspect", "Display one or more users with their tokens"),
         "invite": (__name__, "invite", "Print a new invitation"),
         "ls": (__name__, "list_users", "List users"),
@@ -179,6 +180,21 @@ def update(
     _print_with_note(name, note)
 
 
+@command("confirm", "Let users log in through OIDC again. A restore of the cluster suspends these logins.")
+@click.argument("names", metavar="[USER...]", nargs=-1, shell_complete=_complete)
+@click.option("--all", "of_all", is_flag=True, help="Confirm all suspended users.")
+@click.pass_obj
+def confirm(client: Client, names: tuple[str, ...], of_all: bool) -> None:
+    if bool(names) == of_all:
+        raise click.UsageError("give either the users' names or --all")
+    found = client.get(USERS) if of_all else [client.get(path_to(USERS, name)) for name in names]
+    for stored in found:
+        spec = stored["Spec"]
+        if spec.pop("Suspended", False):
+            client.post(f"{path_to(USERS, stored['ID'])}/update", spec, {"version": stored["Version"]["Index"]})
+            print_text(spec["Name"])
+
+
 @command("ls", "List users.")
 @listing_flags
 @click.pass_obj
@@ -193,10 +209,11 @@ def _row(item: api.User) -> Row:
     invitations = sum(token["Invitation"] for token in item["Tokens"])
     tokens = len(item["Tokens"]) - invitations
     _, _, subject = spec.get("Account", "").partition(" ")
+    login = spec["Email"] or subject or spec["Issuer"] or "token"
     return Row(
         Name=spec["Name"],
         Grants=",".join(spec["Grants"]),
-        Login=spec["Email"] or subject or spec["Issuer"] or "token",
+        Login=f"{login} (suspended)" if spec.get("Suspended") else login,
         Tokens=f"{tokens}, invited" if invitations else str(tokens),
     )
 

@@ -14,14 +14,14 @@ from core.docker.images import engine_name
 from core.errors import WRONG_PASSPHRASE
 from core.files import sync_folder
 from core.settings.volumes import parse_backup
-from core.words import pluralize, shortened
+from core.words import shortened
 from pyswarm.cli.cluster.options import advertise_option, listen_option
 from pyswarm.cli.cluster.swarm import STDIN, ensure_daemon, print_how_to_join
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.volume.calls import TARGETS, fail_if_vanished
 from pyswarm.cli.volume.waiting import run_on_target
 from pyswarm.client.connection import ApiPath, Client, path_to
-from pyswarm.client.errors import ApiError, unless_not_found
+from pyswarm.client.errors import ApiError
 from pyswarm.client.inputs.files import read_line, read_text
 from pyswarm.common import api
 
@@ -31,7 +31,8 @@ _IMAGES = ApiPath[list[api.Image]]("/pyswarm/images")
 _LONGEST_LIST = 1000
 LOST_TOKENS = (
     "All users' tokens and invitations are gone, also those of CI: make new ones with `pyswarm user invite` and "
-    "`pyswarm user token`. Users who were removed after the backup are back: check `pyswarm user ls`."
+    "`pyswarm user token`. Logins through OIDC wait until you have checked `pyswarm user ls` and run "
+    "`pyswarm user confirm`."
 )
 _BYTE_ORDER_MARK = "\ufeff"
 
@@ -52,9 +53,13 @@ passphrase_option = click.option(
 @click.argument("file", type=click.Path(path_type=Path), required=False)
 @passphrase_option
 @click.option("-f", "--force", is_flag=True, help="Replace FILE if it exists.")
-@click.option("--with-images", is_flag=True, help="Include the images and files of projects that the cluster stores.")
+@click.option(
+    "--with-images/--without-images",
+    default=None,
+    help="Include all or none of the images and projects' files that the cluster stores (default: those in use).",
+)
 @click.pass_obj
-def backup(client: Client, file: Path | None, passphrase_file: str, force: bool, with_images: bool) -> None:
+def backup(client: Client, file: Path | None, passphrase_file: str, force: bool, with_images: bool | None) -> None:
     client.accept_older_daemon()
     if file is None:
         plan = parse_backup(client.get("/swarm")["Spec"].get("Backup") or "off")
@@ -66,20 +71,12 @@ def backup(client: Client, file: Path | None, passphrase_file: str, force: bool,
         return
     _check_free(file, force)
     headers = _headers(_passphrase(passphrase_file, twice=True))
-    left_out = [] if with_images else _own_images(client)
-    chunks = client.stream("/pyswarm/backup", {"images": True} if with_images else None, headers)
+    chunks = client.stream("/pyswarm/backup", {"images": "used" if with_images is None else with_images}, headers)
     try:
         size = _write_file(Path(os.path.realpath(file)), chunks, force)
     except OSError as error:
         raise click.ClickException(f"cannot write {file}: {error.strerror or error}") from None
     click.echo(f"Backup of {size} bytes written to {file}. It can only be restored with its passphrase.")
-    if left_out:
-        count = f"{len(left_out)} {pluralize(len(left_out), 'image')}"
-        click.echo(
-            f"The backup lacks the data of {count} that the cluster stores. After a restore, their services start only "
-            "when they are deployed again. To include the data, use --with-images.",
-            err=True,
-        )
 
 
 @command(
@@ -113,19 +110,13 @@ def restore(client: Client, file: Path, passphrase_file: str, advertise_addr: st
     click.echo("Join tokens from before the restore are no longer valid.")
     click.echo(f"{LOST_TOKENS}\n")
     print_how_to_join(client)
-    own = _own_images(client)
+    own = [image for image in client.get(_IMAGES) if not is_replaceable(image["Labels"])]
     if lost := [engine_name(image["Reference"]) for image in own if not image["Holders"] and image["UsedBy"]]:
         click.echo(
             f"The backup lacks the data of these images: {shortened(', '.join(lost), _LONGEST_LIST)}. Their services "
             "cannot start until you run `pyswarm stack deploy` or `pyswarm image push` again.",
             err=True,
         )
-
-
-def _own_images(client: Client) -> list[api.Image]:
-    """Return the images that only users can replace."""
-    images = unless_not_found(client.get, _IMAGES) or ()  # `backup` also serves daemons that store no images
-    return [image for image in images if not is_replaceable(image["Labels"])]
 
 
 def _write_file(file: Path, chunks: Iterable[bytes], force: bool) -> int:

@@ -57,6 +57,8 @@ class UserSpec(TypedDict):
     Issuer: str
     Claims: Labels
     Account: NotRequired[str]
+    Suspended: NotRequired[bool]
+    """Whether logins through OIDC wait for an admin, after a restore of the cluster."""
 
 
 Token = TypedDict("Token", {"ID": str, "CreatedAt": str, "ExpiresAt": str, "Device": str, "Invitation": bool})

@@ -20,6 +20,7 @@ def read_user_spec(body: object) -> UserSpec:
         issuer=fields.text("Issuer"),
         claims=fields.labels("Claims"),
         account=fields.text("Account"),
+        is_suspended=fields.flag("Suspended"),
     )
     fields.refuse_others()
     return spec
@@ -36,7 +37,7 @@ def show_user(user: User) -> api.User:
             "Email": spec.email,
             "Issuer": spec.issuer,
             "Claims": sorted_by_key(spec.claims),
-            **omit_zero(Account=spec.account),
+            **omit_zero(Account=spec.account, Suspended=spec.is_suspended),
         },
         "Tokens": [
             {

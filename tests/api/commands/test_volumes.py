@@ -175,7 +175,7 @@ async def test_move_says_what_a_lost_quorum_means_for_its_tasks(pyswarm, nodes, 
         await asyncio.to_thread(wait_for_transfer, client, "shop_data", lambda _: Report())
 
 
-async def test_restore_says_that_a_completed_migration_does_not_run_again(pyswarm, nodes, cluster):
+async def test_status_says_that_a_migration_of_no_stack_has_not_run_since_a_restore(pyswarm, nodes, cluster):
     await add_backups(pyswarm)
     flags = ("-d", "--no-resolve-image", "--restart-condition=none", "--mount=src=shop_data,dst=/data")
     await pyswarm("service", "create", "--name=migrate", *flags, "app")
@@ -185,7 +185,7 @@ async def test_restore_says_that_a_completed_migration_does_not_run_again(pyswar
     await nodes.run("volume backup shop_data")
     restored = await nodes.run("volume restore shop_data")
     assert "The tasks of shop_db now start with it" in restored.stdout
-    assert "migrate has completed, and does not run again" in restored.stderr
+    assert "`pyswarm service update --force migrate`" in " ".join((await pyswarm.run("status")).stdout.split())
 
 
 async def test_short_name_works_in_the_projects_folder_unless_data_is_replaced(pyswarm, nodes, tmp_path, monkeypatch):

@@ -17,9 +17,11 @@ from structlog.testing import capture_logs
 
 from core.ids import new_id
 from core.model import Gateway, User, UserSpec
+from manager.server.recovery import with_first_node
 from pyswarm.daemon.access import issuers
 from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.gateway import HOST, RunningGateway, gateway_for
+from tests.support.memory.stage import make_node
 from tests.support.servers.browser import start_browser, visit
 from tests.support.servers.oidc import CLIENT_ID, CLIENT_SECRET, SigningIssuer, provider, signing_issuer
 
@@ -92,6 +94,23 @@ async def test_job_gets_an_hour(gateway, issuer, algorithm: str) -> None:
     token = issuer.token([str(gateway.link)], repository_id=42, ref="refs/heads/main")
     status, login = await call(gateway, "id-token", {"IDToken": token})
     assert (status, login["User"], hours_left(login)) == (200, "ci", 1)
+
+
+async def test_login_after_a_restore_waits_for_an_admin(gateway, issuer, pyswarm) -> None:
+    restored = gateway.cluster.store.transaction()
+    with_first_node(restored, make_node("first"), 1)
+    spec = restored.named(User, "ci").spec
+    restored.rollback()
+    await gateway.cluster.write(lambda tx: tx.change(tx.named(User, "ci"), spec=spec))
+    await pyswarm("user", "update", "--grant-add", "viewer:shop", "ci")
+    status, message = await log_in_job(gateway, issuer.token(str(gateway.link), **MAIN))
+    assert (status, "`pyswarm user confirm ci`" in message) == (401, True)
+    assert "(suspended)" in (await pyswarm("user", "ls")).stdout
+    assert "pyswarm user confirm --all" in (await pyswarm.run("status")).stdout
+    assert (await pyswarm.run("user", "confirm")).exit != 0
+    assert (await pyswarm("user", "confirm", "--all")).lines == ["ci"]
+    assert await log_in_job(gateway, issuer.token(str(gateway.link), **MAIN)) == (200, "ci")
+    assert "user confirm" not in (await pyswarm.run("status")).stdout
 
 
 async def test_wrong_tokens_are_refused_and_recorded(gateway, issuer, node) -> None:

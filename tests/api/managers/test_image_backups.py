@@ -90,9 +90,16 @@ async def test_cut_upload_of_a_backup_fails_and_restores_nothing(daemons, tmp_pa
         assert (await relayed.restore(file)).exit == 0
 
 
-async def test_backup_without_images_says_so_and_a_push_repairs_the_restored_cluster(daemons, tmp_path):
+async def test_backup_has_the_images_in_use(daemons, tmp_path):
     (old, new), file = daemons, tmp_path / "backup"
-    assert "lacks the data of 2 images" in (await old.run("backup", file)).stderr
+    assert (await old.run("backup", file)).stderr == (await new.restore(file)).stderr == ""
+    store = new.node.api.images().store
+    assert {digest for digest in V1.blobs | V2.blobs if store.has(digest)} == V2.blobs.keys()
+
+
+async def test_restore_without_images_says_so_and_a_push_repairs_the_restored_cluster(daemons, tmp_path):
+    (old, new), file = daemons, tmp_path / "backup"
+    assert (await old.run("backup", file, "--without-images")).exit == 0
     assert f"these images: pyswarm.invalid/web:sha-{V2.digest[7:19]}. Their" in (await new.restore(file)).stderr
     assert "has no copy that nodes can fetch" in (await new.pyswarm.run("service", "explain", "web")).stdout
     assert await missing_blobs(new.session, V2) == list(V2.blobs)
@@ -104,6 +111,9 @@ async def test_backup_with_a_damaged_only_copy_is_refused(daemons, tmp_path):
     old.node.api.images().store.path(oci.digest_of(b"one")).write_bytes(b"eno")
     result = await old.run("backup", file, "--with-images")
     assert V1.reference("web") in result.stderr
+    assert not file.exists()
+    old.node.api.images().store.path(V2.digest).write_bytes(b"")
+    assert "add --without-images" in (await old.run("backup", file)).stderr
     assert not file.exists()
 
 

@@ -188,7 +188,7 @@ def test_restored_cluster_runs_its_builds(tmp_path: Path, with_images: bool) -> 
         project.write({"html/index": "page"})
         project.service("files", "./html:/www:ro", deploy=QUICK_RESTART)
         project.deploy()
-        cluster.pyswarm("m1", "backup", *flags, *(["--with-images"] if with_images else []), input=PASSPHRASE)
+        cluster.pyswarm("m1", "backup", *flags, *([] if with_images else ["--without-images"]), input=PASSPHRASE)
         cluster.pyswarm("m1", "leave", "--force")
         for name in docker(
             cluster, "m1", "images", "--format", "{{.Repository}}:{{.Tag}}", "pyswarm.invalid/*/*"

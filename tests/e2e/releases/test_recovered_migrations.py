@@ -12,6 +12,7 @@ x-common: &common {image: busybox, init: true, network_mode: none, volumes: ["/s
 services:
   db:
     <<: *common
+    volumes: ["/srv/host:/out", "data:/data"]
     command: sh -c 'sleep 5; echo db >> /out/NAME; touch /up; sleep 1000'
     healthcheck: {test: test -e /up, interval: 1s, retries: 100}
   migrate:
@@ -22,6 +23,7 @@ services:
     <<: *common
     command: sh -c 'test VERSION = 1 && sleep 1000'
     depends_on: {migrate: {condition: service_completed_successfully}}
+volumes: {data: {labels: {pyswarm.volume.backup: offsite cron=0 0 1 1 *}}}
 """
 
 
@@ -29,14 +31,15 @@ def test_only_the_migration_of_the_serving_release_runs_and_after_its_database(t
     with new_hosts(1, 0) as cluster:
         cluster.form()
         out = cluster.host("m1").path("/srv/host")
-        file = tmp_path / "compose.yml"
+        file, target = tmp_path / "compose.yml", tmp_path / "offsite"
+        credentials = add_target(cluster, target, "_cluster", "good_data", "reverted_data")
         for name, version in (("good", "1"), ("reverted", "1"), ("reverted", "2")):
             file.write_text(STACK.replace("NAME", name).replace("VERSION", version))
             deploy = ("stack", "deploy", "--detach=false", "--resolve-image", "never", "-c", str(file), name)
             cluster.pyswarm("m1", *deploy, check=version == "1")
         assert (out / "reverted").read_text().split() == ["db", "migration-1", "migration-2"]
-        target = tmp_path / "offsite"
-        credentials = add_target(cluster, target, "_cluster")
+        for name in ("good_data", "reverted_data"):
+            cluster.pyswarm("m1", "volume", "backup", name, check=False)  # no other node can confirm it
         cluster.pyswarm("m1", "update", "--backup", "offsite every=1d")
         cluster.pyswarm("m1", "backup")
         cluster.pyswarm("m1", "leave", "--force")

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from io import BytesIO
 
 from core.model import Config, Network, Notifier, Secret, Service, ServiceMode, StoreObject, Volume
+from manager.rules.tasks import is_live
 from manager.server.recovery import with_first_node
 from manager.state.backup import read_copy, write_copy
 from manager.state.store import Store
@@ -61,7 +62,7 @@ class BackupRules:
             assert specs == {item.id: item.spec for item in backup.all(kind)}, f"the restore changes a {kind.__name__}"
         cluster.wait(60)
         assert [node.id for node in cluster.store.nodes()] == [_FIRST_NODE]
-        for task in cluster.store.tasks():
+        for task in filter(is_live, cluster.store.tasks()):
             assert backup.task(task.id) is None, f"the old task {task.id} is restored"
             assert task.node_id in ("", _FIRST_NODE), f"a new task waits for the old node {task.node_id}"
         for service in cluster.store.services():

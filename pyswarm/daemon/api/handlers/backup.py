@@ -7,10 +7,12 @@ from collections.abc import AsyncIterator
 
 from aiohttp import web
 
+from core.docker.image_cache import is_replaceable
 from core.docker.images import reference_of
 from core.errors import FailedPrecondition, InvalidArgument, PyswarmError, Unavailable
 from core.logs import logger
 from core.model import Image
+from manager.images.usage import Need, needs_by_image
 from manager.state.backup import BlobData
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.api.image_push import BlobsMissing, make_local
@@ -27,6 +29,7 @@ from pyswarm.daemon.wire.recovery import read_recovery, show_plan
 HEADER = "X-Pyswarm-Passphrase"
 """Header with the passphrase: UTF-8, in base64."""
 _PIECE = 64 << 10
+_USED = "used"
 
 log = logger("pyswarm.engineapi")
 
@@ -34,12 +37,14 @@ log = logger("pyswarm.engineapi")
 async def backup(request: web.Request) -> web.StreamResponse:
     """Send the encrypted backup of the cluster.
 
-    The header `X-Pyswarm-Passphrase` holds the passphrase in base64. With `images`, the backup includes the data of the
-    cluster's images.
+    The header `X-Pyswarm-Passphrase` holds the passphrase in base64. The backup has the data of the cluster's own
+    images that are in use, or with `images=true` of all, or with `images=false` of none.
     """
     control(request)
     node, passphrase = node_of(request), _passphrase(request)
-    parts = await node.backup(passphrase, await _all_blobs(node) if flag(request, "images") else ())
+    only_used = request.query.get("images", _USED) == _USED
+    has_images = only_used or flag(request, "images")
+    parts = await node.backup(passphrase, await _blobs(node, only_used) if has_images else ())
     part = await asyncio.to_thread(next, parts)  # before the response begins, so that an error gets its status
     response = web.StreamResponse(headers={"Content-Type": "application/octet-stream"})
     record(request, response.status)
@@ -58,26 +63,35 @@ async def backup(request: web.Request) -> web.StreamResponse:
     return response
 
 
-async def _all_blobs(node: NodeApi) -> list[BlobData]:
-    """Bring the blobs of all images to this node, and return them. Their data is read during the iteration."""
+async def _blobs(node: NodeApi, only_used: bool) -> list[BlobData]:
+    """Bring the images' blobs to this node, and return them. Their data is read during the iteration.
+
+    With `only_used`, an image that only an earlier version needs is left out if no node can send it.
+    """
     store = node.images().store
     found: dict[str, BlobData] = {}
+    seen: set[str] = set()
     while True:  # a push may end while the blobs are fetched
         view, _ = await node.control().read_state()
-        images = [image for image in view.all(Image) if image.pushed_at]
-        new = [image for image in images if any(blob.digest not in found for blob in image.spec.blobs)]
+        needs = needs_by_image(view)
+        new = [image for image in view.all(Image) if image.pushed_at and image.id not in seen]
+        if only_used:
+            new = [item for item in new if reference_of(item.spec) in needs and not is_replaceable(item.spec.labels)]
         if not new:
             return list(found.values())
         for image in new:
+            seen.add(image.id)
             digests = [blob.digest for blob in image.spec.blobs if blob.digest not in found]
             for digest in digests:
                 await asyncio.to_thread(store.verify, digest)  # removes a damaged blob, which is then fetched
             try:
                 await make_local(node, view, digests)
             except (BlobsMissing, Unavailable) as error:
+                if only_used and needs[reference_of(image.spec)] < Need.CURRENT:
+                    continue
                 raise FailedPrecondition(
                     f"cannot include image {reference_of(image.spec)} ({error.message}): start its holders, push it "
-                    "again or remove it. A backup without images is possible now"
+                    "again or remove it. For a backup without images, add --without-images"
                 ) from None
             found |= {blob.digest: BlobData(blob, store.chunks(blob.digest)) for blob in image.spec.blobs}
 

@@ -9,9 +9,12 @@ from core.model import VolumeJobKind as Job
 from core.settings.labels import STACK
 from core.settings.releases import State
 from manager.diagnosis import status_of
+from manager.orchestrator.start_conditions import has_completed
 from manager.rules.releases import changed_services, newest_release
-from manager.rules.tasks import is_live
+from manager.rules.tasks import is_dead, is_live
+from manager.server.recovery import recover, with_first_node
 from tests.support.memory.releases import migration, request_for, server, submit
+from tests.support.memory.stage import make_node
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 
 ON_DB = (ServiceDependency("db", DependencyCondition.SERVICE_STARTED, True),)
@@ -34,12 +37,19 @@ class Stack(VolumeCluster):
         self._specs = (*(replace(spec, labels={STACK: "shop"}) for spec in owners), migrate, web)
         assert self.deploy_again() == 1
 
+    def run_agents(self, without=()):
+        """Leave ended tasks as they are, as real agents do."""
+        for task in list(self.store.tasks()):
+            if task.node_id and not is_dead(task):
+                last_state = TaskState.RUNNING if is_live(task) else TaskState.SHUTDOWN
+                self.report(task.id, min(task.desired_state, last_state))
+
     def deploy_again(self):
         """Return how often the migration has run."""
         submit(self, request_for(*self._specs))
         runs = 0
-        for _ in range(8):
-            self.wait(5)
+        for _ in range(12):
+            self.wait(10)
             self.follow()
             migrate = self.store.service_by_name("migrate")
             for task in filter(is_live, list(self.store.tasks_of_service(migrate.id)) if migrate else ()):
@@ -97,3 +107,13 @@ def test_move_and_restore_of_other_data_repeat_nothing():
     stack.command(VolumeAction.MOVE)
     stack.finish_move()
     assert (stack.warnings(), stack.deploy_again()) == ([], 0)
+
+
+@pytest.mark.parametrize(("restored", "runs_again"), [("data", True), ("uploads", False)])
+def test_recovery_of_the_cluster_repeats_only_a_migration_whose_volume_it_restores(restored, runs_again):
+    stack = Stack(USUAL)
+    stack.write(lambda tx: with_first_node(tx, make_node("first"), stack.now))
+    stack.write(lambda tx: recover(tx, "/backups", b"", stack.now, {restored: []}, False, stack.now))
+    stack.change_leader()
+    migrate = stack.named("migrate")
+    assert bool(migrate.wait_reason) == (not has_completed(stack.store, migrate)) == runs_again

@@ -4,22 +4,28 @@ from dataclasses import replace
 
 import pytest
 
-from core.model import DependencyCondition, ServiceDependency
+from core.model import DependencyCondition, ServiceDependency, ServiceMode, TaskState
 from core.settings.releases import State
 from manager.diagnosis import status_of
 from manager.finding import Code, Severity
+from manager.orchestrator.start_conditions import has_completed
 from manager.server.recovery import with_first_node
 from tests.support.memory.releases import COMPLETED, migration, server
 from tests.support.memory.shop import Shop
+from tests.support.memory.volume_cluster import mount
 
 HEALTHY_DB = ServiceDependency("db", DependencyCondition.SERVICE_HEALTHY, True)
-KINDS = {"awaited": {}, "job": {"is_job": True}, "not awaited": {"after": ""}}
+WITHOUT_HOME = replace(mount(), read_only=True)
+KINDS = {"awaited": {}, "job": {"is_job": True}}
 each_kind = pytest.mark.parametrize("kind", KINDS.values(), ids=KINDS)
 
 
-def stack(migrate, web, is_job=False, after="migrate"):
+def stack(migrate, web, is_job=False, after="migrate", mounts=(WITHOUT_HOME,)):
+    """By default, the database has a volume that the restored cluster lacks."""
     one_shot = replace(migration(migrate, is_job=is_job), depends_on=(HEALTHY_DB,))
-    return server("db", "slow:10"), one_shot, server("web", web, after=after)
+    db = server("db", "slow:10")
+    db = replace(db, task=replace(db.task, container=replace(db.task.container, mounts=mounts)))
+    return db, one_shot, server("web", web, after=after)
 
 
 def restore(shop, seconds=30):
@@ -30,6 +36,35 @@ def restore(shop, seconds=30):
     shop.started.clear()
     shop.run(seconds)
     return dict(shop.started)
+
+
+@pytest.mark.parametrize("kind", [*KINDS.values(), {"after": ""}, {"after": "", "is_job": True}], ids=str)
+def test_finished_one_shot_service_stays_finished(kind):
+    shop = Shop()
+    shop.deploy(*stack("m:1", "web:1", mounts=(), **kind))
+    assert restore(shop) == {"db": "slow:10", "web": "web:1"}
+    assert has_completed(shop.store, shop.named("migrate"))
+    assert shop.deploy(*stack("m:1", "web:2", mounts=(), **kind)).state == State.SUCCEEDED
+    assert shop.started.count(("migrate", "m:1")) == kind.get("is_job", 0)
+
+
+@pytest.mark.parametrize("image", ["m:1", "fails:1"])
+@pytest.mark.parametrize("mode", [ServiceMode.REPLICATED_JOB, ServiceMode.GLOBAL_JOB])
+def test_finished_job_of_no_stack_stays_finished(mode, image):
+    shop = Shop()
+    shop.create(replace(migration(image, is_job=True), mode=mode, labels={}))
+    shop.run(5)
+    assert shop.started
+    assert restore(shop) == {}
+
+
+def test_job_runs_only_its_unfinished_slots():
+    shop = Shop()
+    job = shop.create(replace(migration("m:5", is_job=True), labels={}, total_completions=3, max_concurrent=1))
+    shop.run(10)
+    assert [task.status.state for task in shop.store.tasks_of_service(job.id)].count(TaskState.COMPLETE) == 1
+    restore(shop)
+    assert len(shop.started) == 2
 
 
 @each_kind

@@ -43,7 +43,7 @@ class Code(StrEnum):
     FAILURES = "failures"
     """Tasks have failed or were rejected."""
     NOT_RESTARTED = "not-restarted"
-    """Tasks have ended, and the restart policy does not replace them."""
+    """Tasks have ended, and the restart policy does not replace them; or a migration is due again."""
     KILLED = "killed"
     """In the last 15 minutes, a task was killed because it had not stopped within its grace period. Once
     `stop_grace_period` is raised or `init` is set, it is only a note."""
@@ -102,7 +102,7 @@ class Code(StrEnum):
     VERSIONS = "versions"
     """The nodes run different versions of pyswarm."""
     BACKUP = "backup"
-    """The cluster's own backup has failed or is overdue, or a backup target has failed its check."""
+    """The cluster's own backup has failed or is overdue, or a backup target has failed its check or lost snapshots."""
     NOTIFIER = "notifier"
     """A receiver of messages or of the heartbeat cannot be reached."""
     QUORUM = "quorum"
@@ -168,7 +168,7 @@ class Code(StrEnum):
     FAILOVER = "failover"
     """Only among the risks: how a database, or the visitors' address, can survive the loss of a node."""
     TOKEN = "token"  # noqa: S105 - no secret
-    """A user's token expires within two weeks, or has expired in the last week."""
+    """A user's token expires within two weeks, or has expired in the last week; or logins are suspended."""
     OUTAGE = "outage"
     """Only among the risks: services that would stay down without a node."""
     FEWER_TASKS = "fewer-tasks"

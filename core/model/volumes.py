@@ -17,6 +17,7 @@ INCOMING = "incoming"
 """The id of the copy that a move or restore fills on its target node."""
 LATEST = "latest"
 """Stands for a volume's newest own snapshot in its backup repository."""
+BACKUP_LABEL = "pyswarm.volume.backup"
 
 
 # Stored by the managers
@@ -180,7 +181,8 @@ class Volume:
     @property
     def labels(self) -> Mapping[str, str]:
         """The labels that apply, for `core.settings.volumes.settings_of`."""
-        return {**self.mount_labels, **self.spec.labels}
+        defaults = {BACKUP_LABEL: self.default_backup} if self.default_backup else {}
+        return {**defaults, **self.mount_labels, **self.spec.labels}
 
     @property
     def data_tag(self) -> str:

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from core import model
 from core.clock import SECOND
 from core.errors import InvalidArgument
+from core.model.volumes import BACKUP_LABEL
 from core.settings.label_families import Family, boolean, setting
 from core.units import parse_duration
 
@@ -29,7 +30,7 @@ PREFIX = "pyswarm.volume."
 PLACEMENT = PREFIX + "placement"
 SHARING = PREFIX + "sharing"
 GROUP = PREFIX + "group"
-BACKUP = PREFIX + "backup"
+BACKUP = BACKUP_LABEL
 BACKUP_MODE = PREFIX + "backup-mode"
 BACKUP_BEFORE = PREFIX + "backup-before"
 BACKUP_ON_MIGRATION = PREFIX + "backup-on-migration"
@@ -303,15 +304,16 @@ class Settings:
         "A new volume gets the home of the others in its group, if its task can run there.", default="", values="text")
     backup: BackupPlan | None = setting(BACKUP, parse_backup, "plan",
         "A backup target with an interval or a cron schedule, and the snapshots to keep, like "
-        "'offsite every=1h keep=24h,7d,4w' or 'offsite cron=30 2 * * * timezone=Europe/Berlin', or off.", default=_OFF,
+        "'offsite every=1h keep=24h,7d,4w' or 'offsite cron=30 2 * * * timezone=Europe/Berlin', or off. The default "
+        "is the plan of `pyswarm update --backup`.",
         values="`TARGET [every=INTERVAL] [keep=COUNTS]`, `TARGET cron=SCHEDULE [timezone=ZONE] [keep=COUNTS]`, `off`")
     backup_mode: BackupMode = setting(BACKUP_MODE, partial(_choice, BackupMode), "|".join(BackupMode),
         "Whether the containers are paused, stopped or left running while the data is copied.", default="pause")
     backup_before: str = setting(BACKUP_BEFORE, str, "command",
         "A shell command to run in the container before each backup.", default="")
-    backup_on_migration: bool = setting(BACKUP_ON_MIGRATION, boolean, "true|false",
-        "With true, a release that runs a migration first backs up the volume, and fails if the backup fails.",
-        default="false")
+    backup_on_migration: bool | None = setting(BACKUP_ON_MIGRATION, boolean, "true|false",
+        "Whether a release backs up the volume before a migration or a database's new image, and fails if the backup "
+        "fails. The default is true for a volume with backups.")
     standby: StandbyPlan | None = setting(STANDBY, _standby, "plan",
         "Keep a copy on a second node, and renew it at an interval, like 5m or '5m node=w2', or off.", default=_OFF,
         values="`INTERVAL [node=NODE]`, `off`")

@@ -33,7 +33,6 @@ _RULES: tuple[Callable[[View, Proposal], Iterable[Hazard]], ...] = (
     volumes.weaker_default,
     volumes.commands,
     volumes.mixed_data,
-    volumes.partial_backups,
     volumes.removed_copies,
     volumes.adopted_paths,
     backups.shorter_keep,

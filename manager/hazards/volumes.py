@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from core.model import CopyKind, HostPath, Node, Service, Volume, VolumeAction, VolumeCommand, VolumeCopy
 from core.settings.hazards import HazardCode
-from core.settings.volumes import BACKUP, Policy, Sharing, settings_of
+from core.settings.volumes import BACKUP, FAMILY, Policy, Sharing, settings_of
 from manager.hazards.proposal import Hazard, Proposal, service_changes
 from manager.orchestrator.start_conditions import has_completed
 from manager.rules.bindings import default_policy, policy_of, present, size_of, slots_using, users_of
@@ -26,9 +26,6 @@ _OTHER_DATA = {
 }
 
 
-LabelsByVolume = Mapping[str, Mapping[str, str]]
-
-
 class LabelChange(NamedTuple):
     volume: Volume
     labels: Mapping[str, str]
@@ -36,16 +33,24 @@ class LabelChange(NamedTuple):
 
 
 def label_changes(view: View, proposal: Proposal) -> Iterator[LabelChange]:
-    """Yield the volumes that get other labels, from `volume update` or from the mounts of services."""
+    """Yield the volumes that get other labels, from `volume update`, the mounts of services or the cluster's plan."""
     changed = [*_with_new_mount_labels(view, proposal), *_with_new_own_labels(view, proposal)]
+    changed += _with_new_default(view, proposal)
     return (change for change in changed if change.labels != change.volume.labels)
+
+
+def _with_new_default(view: View, proposal: Proposal) -> Iterator[LabelChange]:
+    if FAMILY.valid({BACKUP: proposal.cluster_backup}):
+        covered = (volume for volume in view.all(Volume) if volume.default_backup and volume.has_data)
+        yield from (LabelChange(item, replace(item, default_backup=proposal.cluster_backup).labels) for item in covered)
 
 
 def _with_new_own_labels(view: View, proposal: Proposal) -> Iterator[LabelChange]:
     for command in proposal.volume_commands:
         if command.action is VolumeAction.UPDATE and (volume := _volume_of(view, command)):
             kept = {key: value for key, value in volume.spec.labels.items() if key not in command.removed_labels}
-            yield LabelChange(volume, {**volume.mount_labels, **kept, **command.labels})
+            spec = replace(volume.spec, labels={**kept, **command.labels})
+            yield LabelChange(volume, replace(volume, spec=spec).labels)
 
 
 def _with_new_mount_labels(view: View, proposal: Proposal) -> Iterator[LabelChange]:
@@ -80,56 +85,6 @@ def weaker_settings(view: View, proposal: Proposal) -> Iterator[Hazard]:
             yield Hazard(HazardCode.SECOND_WRITER, f"{subject} now allows several writers, which damages a database")
         if policy_of(view, volume.labels).waits and not policy_of(view, labels).waits:
             yield _may_start_empty(volume)
-
-
-def partial_backups(view: View, proposal: Proposal) -> Iterator[Hazard]:
-    """Yield a hazard if a change sets up backups of only some volumes of a task, or a release makes such backups."""
-    changes = {volume.spec.name: labels for volume, labels in label_changes(view, proposal)}
-    services = {user.spec.name: user for name in changes for user in users_of(view, name)}
-    services.update({new.spec.name: new for _, new in service_changes(view, proposal)})
-    for name, service in services.items():
-        if name in proposal.removed:
-            continue
-        labels = _labels_of_written(view, service, changes)
-        message = _on_partial_backups(labels)
-        old = view.service_by_name(name)
-        is_new = old is None or message != _on_partial_backups(_labels_of_written(view, old, {}))
-        is_release = proposal.deployment is not None and bool(_backed_up_on_migration(labels))
-        if message and (is_new or is_release):
-            yield Hazard(HazardCode.SETTINGS, message)
-
-
-def _labels_of_written(view: View, service: Service, changes: LabelsByVolume) -> LabelsByVolume:
-    """Return the labels of the local volumes that the service's first task writes, without caches."""
-    labels = {}
-    for mounted in mounted_by(service, 1):
-        volume = view.named(Volume, mounted.name)
-        own = changes.get(mounted.name, volume.labels if volume is not None else mounted.labels)
-        if not mounted.is_read_only and mounted.options == "" and policy_of(view, own) is not Policy.ANY:
-            labels[mounted.name] = own
-    return labels
-
-
-def _backed_up_on_migration(labels: LabelsByVolume) -> list[str]:
-    return sorted(name for name in labels if settings_of(labels[name]).backup_on_migration)
-
-
-def _on_partial_backups(labels: LabelsByVolume) -> str:
-    """Return an empty string if no volume is left out. With `backup: off`, the user has chosen to leave one out."""
-    planned = sorted(name for name in labels if settings_of(labels[name]).backup is not None)
-    missing = {name for name in labels if BACKUP not in labels[name]}
-    subject = f"the backups of {', '.join(planned)} leave"
-    if requested := _backed_up_on_migration(labels):
-        subject = f"the backup of {', '.join(requested)} before a migration leaves"
-        terms = {name: partners.backup_terms(settings_of(labels[name])) for name in labels}
-        pauses = {terms[name] for name in requested} - {None}
-        missing.update(name for name in planned if name not in requested and terms[name] not in pauses)
-    if not planned or not missing:
-        return ""
-    return (
-        f"{subject} out {', '.join(sorted(missing))}, which the same tasks write, so a restore could damage a "
-        f"database. Give them all the same backup target and mode, or give a volume that needs none {BACKUP}=off"
-    )
 
 
 def weaker_default(view: View, proposal: Proposal) -> Iterator[Hazard]:

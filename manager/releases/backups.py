@@ -1,4 +1,4 @@
-"""Backs up volumes before a release with a migration changes its first service.
+"""Backs up volumes before a release with a migration or a database's new image changes its first service.
 
 The release requests each backup as a user would. A request replaces a running backup, so any backup that ends later
 has all data from before the release. No clocks of different nodes are compared.
@@ -10,6 +10,7 @@ from dataclasses import replace
 from core.clock import SECOND
 from core.errors import FailedPrecondition, PyswarmError
 from core.ids import IdSource
+from core.known_software import is_store
 from core.model import (
     BackupSnapshot,
     NodeState,
@@ -26,7 +27,10 @@ from core.model import (
 from core.settings import service as service_settings
 from core.settings.releases import Action
 from core.settings.volumes import BACKUP, BACKUP_BEFORE, BACKUP_MODE, BACKUP_ON_MIGRATION, BackupMode, settings_of
+from manager.diagnosis.quorum import all_volumes
+from manager.rules import members
 from manager.rules.bindings import present, tasks_using, users_of
+from manager.rules.databases import holds_database
 from manager.rules.mounts import Mounted, mounted_by
 from manager.rules.nodes import is_lost
 from manager.rules.releases import count_of, unpacked
@@ -44,24 +48,37 @@ _PLAN_LABELS = (BACKUP, BACKUP_MODE, BACKUP_BEFORE)
 class BackupFailed(FailedPrecondition):
     def __init__(self, view: View, name: str, reason: str) -> None:
         volume = view.named(Volume, name)
-        if volume is not None and BACKUP_ON_MIGRATION in volume.spec.labels:
+        if volume is not None:
             override = f"run `pyswarm volume update {name} --backup-on-migration false`"
         else:
             override = f"set the label {BACKUP_ON_MIGRATION} to false"
         super().__init__(
-            f"cannot back up volume {name} before the migration: {reason.rstrip('.')}. "
+            f"cannot back up volume {name} before the release: {reason.rstrip('.')}. "
             f"To deploy without this backup, {override}"
         )
 
 
 def planned_backups(
-    view: View, changed: Sequence[ReleasedService], specs: Iterable[ServiceSpec]
+    view: View, changed: Sequence[ReleasedService], specs: Mapping[str, ServiceSpec], is_rollback: bool
 ) -> tuple[ReleaseBackup, ...]:
-    """Return the backups of a release that changes these services. `specs` has all services of the stack."""
+    """Return the backups of a release that changes these services. `specs` has all services of the stack.
+
+    A rollback does not wait for a database's backup: the release that it undoes has made one.
+    """
+    labels = _labels_by_volume(specs.values())
+    names = set(labels)
     if not any(map(_is_migration, changed)):
-        return ()
-    labels = _labels_by_volume(specs)
-    return tuple(ReleaseBackup(name) for name in sorted(labels) if _needs_backup(view, name, labels[name]))
+        updated = (specs[member.name] for member in changed if member.action == Action.UPDATE and not is_rollback)
+        databases = (spec for spec in updated if _is_database_with_new_image(view, spec))
+        names = {mounted.name for spec in databases for mounted in _volumes_of(spec) if not mounted.is_read_only}
+    return tuple(ReleaseBackup(name) for name in sorted(names) if _needs_backup(view, name, labels[name]))
+
+
+def _is_database_with_new_image(view: View, spec: ServiceSpec) -> bool:
+    service, container = view.service_by_name(spec.name), spec.task.container
+    if service is None or service.spec.task.container.image == container.image:
+        return False
+    return is_store(container.image, ()) or any(holds_database(container, mount.target) for mount in container.mounts)
 
 
 def _labels_by_volume(specs: Iterable[ServiceSpec]) -> dict[str, dict[str, str]]:
@@ -101,9 +118,28 @@ def _planned_groups(release: Release) -> partners.Groups:
 def _needs_backup(view: View, name: str, new_labels: Mapping[str, str]) -> bool:
     volume = view.named(Volume, name)
     if volume is None:  # data without a home cannot be backed up, and the request says so
-        return settings_of(new_labels).backup_on_migration and bool(present(view, name))
-    labels = {**volume.mount_labels, **new_labels, **volume.spec.labels}
-    return settings_of(labels).backup_on_migration and volume.has_data and not volume.removed
+        return bool(settings_of(new_labels).backup_on_migration and present(view, name))
+    settings = settings_of(replace(volume, mount_labels={**volume.mount_labels, **new_labels}).labels)
+    if not volume.has_data or volume.removed:
+        return False
+    if settings.backup_on_migration is not None:
+        return settings.backup_on_migration
+    return settings.backup is not None and bool(volume.node_id) and not _is_spare_member(view, volume)
+
+
+def _is_spare_member(view: View, volume: Volume) -> bool:
+    """Return whether the backup of another member is enough. A quorum allows only one pause at a time."""
+    service = members.service_of(view, volume)
+    if service is None:
+        return False
+    planned = [item for item in all_volumes(view, service) if settings_of(item.labels).backup is not None]
+    chosen = min(planned, key=lambda item: _rank_of_member(view, item), default=volume)
+    return chosen.slot != volume.slot
+
+
+def _rank_of_member(view: View, volume: Volume) -> tuple[bool, bool, int]:
+    """Return a key that is lowest for a member that a user has chosen, and then for one whose home is up."""
+    return not settings_of(volume.labels).backup_on_migration, not runs.can_run(view, volume), volume.slot
 
 
 def advance_backups(tx: Transaction, release: Release, ids: IdSource, now: int) -> None:

@@ -86,7 +86,7 @@ def plan_release(view: View, request: ReleaseRequest, memory: MemoryUse) -> Rele
         rollback_to=goal.rollback_to,
         undoes=goal.undoes,
         previous=next((item.number for item in versions if item.state == State.SUCCEEDED), 0),
-        backups=planned_backups(view, changed, plan.wanted.values()),
+        backups=planned_backups(view, changed, plan.wanted, request.is_rollback),
         watch=watch,
     )
     return with_plans(view, release, memory) if watch is not None else release

@@ -12,6 +12,7 @@ from core.model import (
     Service,
     Task,
     TaskState,
+    Team,
     Volume,
     VolumeClaim,
     VolumeJobKind,
@@ -107,8 +108,10 @@ class VolumeKeeper:
         elif isinstance(item, Node):
             if node_changed(event) or (isinstance(old, Node) and old.volumes is not item.volumes):
                 self._volumes.extend(volume.id for volume in volumes_of_node(tx, item.id))
-        elif isinstance(item, Cluster) and isinstance(old, Cluster) and _placement(old) != _placement(item):
+        elif isinstance(item, Cluster) and isinstance(old, Cluster) and _defaults(old) != _defaults(item):
             self._check_all(tx)
+        elif isinstance(item, Team):  # it may now use the cluster's backup target
+            self._volumes.extend(volume.id for volume in tx.all(Volume))
 
     def _release_changed(self, view: View, release: Release) -> None:
         """Check the labels of the volumes, because a release may have given them its own backup settings."""
@@ -329,5 +332,5 @@ def _after_removals(view: View, volume: Volume) -> Volume:
     return volume
 
 
-def _placement(cluster: Cluster) -> str:
-    return cluster.spec.volume_placement
+def _defaults(cluster: Cluster) -> tuple[str, str]:
+    return cluster.spec.volume_placement, cluster.spec.backup

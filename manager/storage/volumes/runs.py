@@ -20,13 +20,23 @@ from core.settings.cron import DEFAULT_DEADLINE
 from core.settings.cron_times import Schedule
 from core.settings.retention import MAX_SNAPSHOTS, Retention, Snapshots, is_ahead, vanished, without_future
 from core.settings.stops import StopReason
-from core.settings.volumes import BACKUP_MODE, RESTIC, RSYNC, BackupPlan, StandbyPlan, settings_of
+from core.settings.volumes import (
+    BACKUP,
+    BACKUP_MODE,
+    RESTIC,
+    RSYNC,
+    BackupPlan,
+    Policy,
+    StandbyPlan,
+    parse_backup,
+    settings_of,
+)
 from core.units import parse_duration
 from manager.rules import members
-from manager.rules.bindings import claimants
+from manager.rules.bindings import claimants, policy_of
 from manager.rules.nodes import follows_orders, hostname_of, is_lost, is_usable, must_leave, name_of_node
 from manager.rules.tasks import is_live
-from manager.rules.teams import is_open_to
+from manager.rules.teams import is_open_to, team_of
 from manager.state.store import Transaction, View, lookup
 from manager.stops.gate import why_users_must_stay
 from manager.stops.guards import Wait
@@ -87,6 +97,8 @@ def _schedule_of(plan: Plan) -> Schedule | None:
 
 def with_backups(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[Volume, int | None]:
     """Return the volume after the next step of its backups, and when (ns) the next backup is due."""
+    if (default := _default_backup(view, volume)) != volume.default_backup:
+        return replace(volume, default_backup=default), None  # its partners get the plan too before a backup starts
     plan, runs = settings_of(volume.labels).backup, volume.backup
     if plan is None or not volume.has_data or volume.removed:
         return replace(volume, backup=_disabled(runs)), None
@@ -106,7 +118,7 @@ def with_backups(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
         others = partners.of_copies(view, volume, partners.backup_terms)
         if not _are_ready(view, others, _BACKUP):
             return replace(volume, backup=runs), None
-        if why_backup_waits(view, volume):
+        if why_backup_waits(view, volume) or _waits_for_turn(view, volume):
             return replace(volume, backup=runs), now + RECHECK
         # As a manual backup, the one after a restore displaces no scheduled ones, which the user may still want.
         is_manual = runs.follows_restore or any(other.backup.follows_restore for other in others)
@@ -115,6 +127,27 @@ def with_backups(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
             runs = finished(runs, VolumeJobStatus(error=error), now)
         due = _due_time(view, volume, runs, plan, now)
     return replace(volume, backup=runs), due
+
+
+def _default_backup(view: View, volume: Volume) -> str:
+    """Return the cluster's plan, unless the volume is a cache, or its team may not use the target."""
+    text = view.cluster.spec.backup if view.cluster is not None else ""
+    plan = parse_backup(text) if text else None
+    if plan is None or policy_of(view, volume.labels) is Policy.ANY:
+        return ""
+    team = team_of(view, volume.spec.name)
+    return text if team is None or f"backup:{plan.target}" in team.spec.allow else ""
+
+
+def _waits_for_turn(view: View, volume: Volume) -> bool:
+    """Return whether a first backup by the cluster's plan waits for that of another volume of the node.
+
+    The plan reaches all volumes at once, and each first backup reads and mirrors the whole volume.
+    """
+    if volume.backup.started_at or BACKUP in volume.mount_labels or BACKUP in volume.spec.labels:
+        return False
+    neighbours = (other for other in view.find(Volume, "node", volume.node_id) if other.node_id == volume.node_id)
+    return any(other.backup.run_id and not other.backup.data_at for other in neighbours)
 
 
 def with_vanished(volume: Volume, present: Snapshots, now: int) -> VolumeRuns:

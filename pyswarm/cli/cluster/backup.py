@@ -67,7 +67,7 @@ def backup(client: Client, file: Path | None, passphrase_file: str, force: bool,
             raise click.UsageError("give FILE, or first schedule backups with `pyswarm update --backup TARGET`")
         run_on_target(client, plan.target, "backup")
         fail_if_vanished(client.get(path_to(TARGETS, plan.target))["ClusterBackup"], plan.target)
-        click.echo(f"The cluster is backed up to {plan.target}. Volumes have their own backups.")
+        click.echo(f"The cluster is backed up to {plan.target}. For its volumes, see `pyswarm volume ls`.")
         return
     _check_free(file, force)
     headers = _headers(_passphrase(passphrase_file, twice=True))

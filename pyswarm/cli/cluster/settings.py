@@ -93,7 +93,8 @@ SETTINGS = (
         Parsed("plan", str),
         "",
         "Backup",
-        "Where and when the cluster backs itself up, like 'offsite every=1h keep=24h,7d,4w', or off (default off).",
+        "Where and when the cluster backs up itself and each volume with a home that has no plan of its own, like "
+        "'offsite every=1h keep=24h,7d,4w', or off (default off).",
     ),
     (
         "backup_check",

@@ -118,7 +118,7 @@ def backups_of(release: api.Release) -> str:
 def backup_notes(response: api.ReleaseResult) -> list[str]:
     """Return a note for each backup that a planned release would make."""
     backups = response.get("Release", {}).get("Backups", ())
-    return [f"note: volume {item['Volume']} is backed up before the migration" for item in backups]
+    return [f"note: volume {item['Volume']} is backed up before the release" for item in backups]
 
 
 def cause_of(cause: api.ReleaseCause) -> str:
@@ -127,7 +127,7 @@ def cause_of(cause: api.ReleaseCause) -> str:
 
 def _how_to_restore(release: api.Release) -> Iterator[str]:
     """Yield the commands that restore the data, first those from before all failed migrations."""
-    heading = "If the migration has damaged the data, restore its backup. This also undoes all later writes:"
+    heading = "If the release has damaged the data, restore its backup. This also undoes all later writes:"
     if first := release.get("FirstFailure"):
         yield f"Release {first['Number']} may have damaged the data already. To undo it and all later writes, run:"
         yield from (f"    {command}" for command in first["RestoreCommands"])

@@ -22,7 +22,7 @@ def is_active(transfer: api.Transfer | None) -> bool:
 def snapshot_notes(snapshot: api.Snapshot) -> list[str]:
     notes = []
     if "Release" in snapshot:
-        notes.append(f"before the migration of release {snapshot['Release']}")
+        notes.append(f"before release {snapshot['Release']}")
     elif snapshot.get("Manual"):
         notes.append("manual")
     if snapshot.get("Foreign"):

@@ -81,7 +81,7 @@ def show_volume(view: View, volume: Volume, now: int) -> api.Volume:
         "HasData": volume.has_data,
         "Size": local.size if local is not None else 0,
         "Placement": bindings.policy_of(view, volume.labels).value,
-        "Labels": sorted_by_key(volume.labels),
+        "Labels": sorted_by_key({**volume.mount_labels, **volume.spec.labels}),
         "Problems": problems.of_volume(view, volume, now),
         **omit_zero(AwaitsRestore=volume.awaits_restore, RestoredAt=optional_time(volume.restored_at)),
         "Removing": volume.removed or bool(volume.removals),

@@ -2,7 +2,6 @@
 
 import shlex
 
-from core.settings.volumes import settings_of
 from pyswarm.client.formatting import seconds_of
 from pyswarm.client.texts.volumes import is_active, snapshot_notes
 from pyswarm.client.texts.workloads import zoned_time
@@ -83,7 +82,7 @@ def _has_buttons(context: Context, volume: api.Volume) -> bool:
 
 
 def _has_target(volume: api.Volume) -> bool:
-    return settings_of(volume["Labels"]).backup is not None
+    return "Backup" in volume and bool(volume["Backup"]["Every"])
 
 
 def _restore_buttons(volume: api.Volume, snapshot: api.Snapshot) -> View:

@@ -88,7 +88,7 @@ async def test_backup_before_a_migration_is_planned_shown_and_offered_after_a_fa
     shop.write(2, migrates=True, volumes=["data:/data:ro"])
     shop.file.write_text(json.dumps(json.loads(shop.file.read_text()) | {"volumes": {"data": {"external": True}}}))
     plan = await shop.pyswarm.run("stack", "plan", *shop.command[2:])
-    assert "note: volume data is backed up before the migration" in plan.stderr
+    assert "note: volume data is backed up before the release" in plan.stderr
 
     async def start(*flags: str) -> asyncio.Task:
         deploying = asyncio.create_task(shop.pyswarm.run(*shop.command, *flags))
@@ -99,7 +99,7 @@ async def test_backup_before_a_migration_is_planned_shown_and_offered_after_a_fa
     assert "after the backup of data" in (await shop.pyswarm.run("stack", "explain", "shop")).stderr
     await agents.follow_orders(2, error="the target is full")
     failed = await deploying
-    assert "cannot back up volume data before the migration: the target is full" in failed.stderr
+    assert "cannot back up volume data before the release: the target is full" in failed.stderr
     assert failed.stderr.endswith("Release 2 failed before it changed any service\n")
 
     deploying = await start()
@@ -114,7 +114,7 @@ async def test_backup_before_a_migration_is_planned_shown_and_offered_after_a_fa
     assert restore in (await shop.pyswarm.run("explain")).stdout
     assert "damaged the data already" not in failed.stderr
     notes = await shop.pyswarm("volume", "backups", "--format={{.Note}}", "data")
-    assert notes.lines == ["before the migration of release 3"]
+    assert notes.lines == ["before release 3"]
 
     await shop.end_migration("task: non-zero exit (1)")  # the retry would wait for this last attempt
     deploying = await start()

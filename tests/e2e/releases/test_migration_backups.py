@@ -48,5 +48,5 @@ def test_failed_migration_is_undone_and_none_runs_without_a_backup(tmp_path: Pat
         wait_for("both volumes are restored", lambda: rows() == ["good", "good"], 120)
 
         cluster.pyswarm("m1", "volume", "update", "--backup-before", "exit 3", "shop_data")
-        assert "cannot back up volume shop_data before the migration" in deploy("rm /data/rows")
+        assert "cannot back up volume shop_data before the release" in deploy("rm /data/rows")
         assert rows() == ["good", "good"]

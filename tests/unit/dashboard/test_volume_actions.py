@@ -3,7 +3,6 @@
 import pytest
 
 from core.errors import FailedPrecondition, InvalidArgument, NotFound
-from core.settings.volumes import BACKUP
 from pyswarm.dashboard.actions import plan
 from pyswarm.dashboard.cluster import Cluster
 from tests.support.data.dashboard_data import JUST_NOW, LONG_AGO, MOVE, RUNS, shop
@@ -16,7 +15,7 @@ SNAPSHOTS = [
 
 
 def backed_up(**fields: Json) -> Cluster:
-    return shop(**{"Snapshots": SNAPSHOTS, "Labels": {BACKUP: "nas"}, **fields})
+    return shop(**{"Snapshots": SNAPSHOTS, "Backup": {**RUNS, "Target": "nas"}, **fields})
 
 
 def request(action: str, value: str = "") -> Json:

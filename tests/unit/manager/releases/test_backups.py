@@ -1,4 +1,4 @@
-"""A release backs up labelled volumes before its migration."""
+"""A release backs up volumes before its migration, or a database's new image."""
 
 from dataclasses import replace
 
@@ -11,9 +11,9 @@ from core.settings.labels import STACK
 from core.settings.releases import Cause, State
 from manager.hazards.judge import hazards_of
 from manager.hazards.proposal import Proposal
-from manager.rules.releases import restore_commands
+from manager.rules.releases import newest_release, restore_commands
 from tests.support.memory.releases import migration, release_of, request_for, server, submit
-from tests.support.memory.volume_cluster import VolumeCluster, mount, using
+from tests.support.memory.volume_cluster import VolumeCluster, back_up, mount, using
 
 BACKUP = VolumeJobKind.BACKUP
 YEARLY = "offsite cron=0 0 1 7 *"
@@ -121,11 +121,46 @@ def test_release_without_a_migration_and_a_rollback_need_no_backup():
 def test_impossible_backup_is_refused_until_the_label_is_false(settings, reason):
     stack = Stack(data(**settings))
     stack.write(lambda tx: tx.delete(BackupTarget, tx.named(BackupTarget, "offsite").id))
-    with pytest.raises(FailedPrecondition, match=f"{reason}.*backup-on-migration to false"):
+    with pytest.raises(FailedPrecondition, match=f"{reason}.*backup-on-migration false"):
         stack.send(2)
     stack.mounts = [data(backup_on_migration="false", **settings)]
     stack.send(2)
     assert stack.version() == 2
+
+
+@pytest.mark.parametrize("settings", [{}, {"backup": YEARLY}, {"backup": "off"}, {"backup_on_migration": "false"}])
+def test_volume_with_its_own_or_the_clusters_plan_is_backed_up_unless_a_label_forbids_it(settings):
+    stack = Stack(mount(**settings))
+    stack.set_cluster(spec=replace(stack.store.cluster.spec, backup=YEARLY))
+    stack.send(2)
+    is_off = {"off", "false"} & set(settings.values())
+    assert (stack.version(), len(stack.jobs(BACKUP))) == ((2, 0) if is_off else (1, 1))
+
+
+@pytest.mark.parametrize(
+    ("image", "target", "volumes"),
+    [("redis", "/data", ["data"]), ("own", "/var/lib/mysql", ["data"]), ("own", "/uploads", [])],
+)
+def test_only_the_volumes_of_a_database_are_backed_up_before_its_new_image(image, target, volumes):
+    def backups(tag, **fields):
+        spec = replace(using(replace(mount(backup=YEARLY), target=target)), labels={STACK: "shop"})
+        container = replace(spec.task.container, image=f"{image}:{tag}", **fields)
+        files = replace(using(mount("files", backup=YEARLY), name="files"), labels={STACK: "shop"})
+        submit(cluster, request_for(replace(spec, task=replace(spec.task, container=container)), files))
+        for _ in range(5):
+            cluster.wait(10)
+            cluster.follow()
+        return [backup.volume for backup in newest_release(cluster.store, "shop").backups]
+
+    cluster = VolumeCluster()
+    cluster.add_target()
+    assert backups(1) == backups(1, env=("A=1",)) == []
+    assert backups(2) == volumes
+    if volumes:
+        back_up(cluster)
+        cluster.wait(1)
+    submit(cluster, request_for(is_rollback=True))
+    assert newest_release(cluster.store, "shop").backups == ()
 
 
 def test_label_counts_in_the_release_that_adds_it():

@@ -21,7 +21,7 @@ from core.model import VolumeJobKind as Job
 from core.model.volumes import LATEST, STANDBY
 from core.settings.volumes import BACKUP, BACKUP_MODE
 from manager.hazards.judge import hazards_of
-from manager.hazards.proposal import Deployment, Proposal
+from manager.hazards.proposal import Proposal
 from manager.storage.volumes import problems
 from manager.teams import policy
 from pyswarm.daemon.metrics.volumes import volume_metrics
@@ -346,31 +346,6 @@ def test_restore_warns_of_a_written_volume_that_its_backup_lacks(cluster, other,
 
 def test_restore_of_an_unlisted_snapshot_says_that_a_partner_may_join(cluster):
     assert "unless it was backed up in the same pause" in cluster.warnings(VolumeAction.RESTORE, snapshot="eeee")
-
-
-@pytest.mark.parametrize(
-    ("on_migration", "wal", "counts"),
-    [
-        ("false", {}, [1, 0]),
-        ("true", {}, [1, 1]),
-        ("true", {"backup": HOURLY, "backup_mode": "live"}, [1, 1]),
-        ("true", {"backup": "offsite"}, [0, 0]),
-        ("true", {"backup": "off"}, [0, 0]),
-    ],
-)
-def test_backups_of_only_some_volumes_warn_when_set_up_and_in_each_release(on_migration, wal, counts):
-    cluster = VolumeCluster()
-    cluster.add_target()
-    spec = using(mount(backup=HOURLY, backup_on_migration=on_migration), mount("wal", **wal))
-    proposal = Proposal({"db": spec}, deployment=Deployment("shop"))
-    first = hazards_of(cluster.store, proposal)
-    cluster.deploy(spec)
-    second = hazards_of(cluster.store, proposal)
-    assert [sum("out wal, which" in item.message for item in found) for found in (first, second)] == counts
-
-
-def test_volume_update_warns_if_it_backs_up_only_one_volume():
-    assert "the backups of data leave out wal" in Database().warnings(VolumeAction.UPDATE, labels={BACKUP: HOURLY})
 
 
 def restore(cluster: Database, **fields) -> None:

@@ -13,6 +13,7 @@ from core.model import (
     NodeState,
     Placement,
     Release,
+    ReleasedService,
     ServiceMode,
     ServiceSpec,
     TaskState,
@@ -25,12 +26,13 @@ from core.model import (
 )
 from core.settings.labels import STACK
 from core.settings.quorum import LABEL
-from core.settings.releases import State
-from core.settings.volumes import BACKUP
+from core.settings.releases import Action, State
+from core.settings.volumes import BACKUP, BACKUP_ON_MIGRATION
 from manager.diagnosis import Code, Phase, Severity, status_of
 from manager.hazards.judge import hazards_of
 from manager.hazards.proposal import Proposal
 from manager.notifications.causes import problems_in
+from manager.releases.backups import planned_backups
 from manager.releases.stopping import start_services, stop_services
 from manager.rules.conditions import serves
 from manager.storage.volumes import commands
@@ -286,6 +288,18 @@ def test_needed_member_is_not_paused_or_emptied(action: VolumeAction):
     cluster.lose(1)
     with pytest.raises(FailedPrecondition, match=NEEDED):
         cluster.command(action, "data-2")
+
+
+def test_release_backs_up_only_one_member_before_its_migration():
+    def backups() -> list[str]:
+        changed = [ReleasedService("migrate", Action.UPDATE, is_one_shot=True)]
+        return [item.volume for item in planned_backups(cluster.store, changed, {"db": wanted}, is_rollback=False)]
+
+    wanted = database(backup="offsite cron=@yearly")
+    cluster = Members(wanted)
+    assert backups() == ["data-1"]
+    cluster.command(VolumeAction.UPDATE, "data-3", labels={BACKUP_ON_MIGRATION: "true"})
+    assert backups() == ["data-3"]
 
 
 def test_member_is_restored_only_while_the_service_is_stopped():

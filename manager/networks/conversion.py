@@ -10,7 +10,7 @@ from core.settings.network_options import ENCRYPTED
 from core.words import shortened
 from manager.networks.network_state import FEATURE
 from manager.rules.encryption import conversion_stage, encryption_problem, is_convertible
-from manager.rules.nodes import OTHER_VERSION, hostname_of, is_lost, is_outdated
+from manager.rules.nodes import OTHER_VERSION, hostname_of, is_lost
 from manager.state.store import Transaction, View
 
 _LONGEST_ERROR = 2000
@@ -76,9 +76,11 @@ def obstacles(view: View, needs_lost_nodes: bool) -> str:
 def _obstacle_of(node: Node, needs_lost_nodes: bool) -> str:
     if needs_lost_nodes and is_lost(node):
         return "it is down: start it, or remove it with `pyswarm node rm`"
-    if is_outdated(node):
+    if node.description is None:
+        return ""
+    if node.description.has_other_version and not is_lost(node):
         return f"{OTHER_VERSION}: run `pyswarm node upgrade`"
-    if node.description is None or FEATURE not in node.description.network_features:
+    if FEATURE not in node.description.network_features:
         return ""  # it has no networks
     return encryption_problem(node)
 

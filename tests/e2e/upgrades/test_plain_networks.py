@@ -8,7 +8,7 @@ from core.model.tunnels import DECLINING_LABEL
 from pyswarm.cli.node.upgrade import decline_encryption
 from tests.support.lab.cluster import ignoring_errors, new_hosts
 from tests.support.lab.installations import upgrade
-from tests.support.servers.versions import unpack_last_release
+from tests.support.servers.versions import THIS_VERSION, unpack_last_release
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(600)]
@@ -24,4 +24,5 @@ def test_conversion_can_be_declined_before_the_upgrade_and_begun_later(tmp_path:
         upgrade(cluster, "m1")
         wait_for("the cluster has decided", ignoring_errors(lambda: "EncryptNetworks" in api.get("/swarm")["Spec"]))
         assert api.get("/swarm")["Spec"]["EncryptNetworks"] is False
+        wait_for("m1 has registered", lambda: cluster.nodes()["m1"]["Description"]["PyswarmVersion"] == THIS_VERSION)
         assert "The networks are encrypted" in cluster.pyswarm("m1", "update", "--encrypt-networks", "--yes")

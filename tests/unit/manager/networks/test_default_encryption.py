@@ -9,6 +9,7 @@ import pytest
 from core.clock import SECOND
 from core.codec import decode, encode
 from core.errors import FailedPrecondition
+from core.formats import FORMAT
 from core.model import ClusterSpec, NetworkAck, Node, NodeState, ServiceMode
 from core.model.network import PROBES
 from core.model.tunnels import DECLINING_LABEL, KEY_SIZE, PORT, WIREGUARD, TunnelReport
@@ -108,7 +109,7 @@ def test_conversion_waits_for_a_node_that_cannot_take_part(obstacle: str) -> Non
     leader = Leader(UPGRADED)
     sound = leader.cluster.node("w1")
     if obstacle == "another version":
-        leader.change("w1", other_version_since=1)
+        leader.describe("w1", format=FORMAT - 1)
     elif obstacle == "is down":
         leader.change("w1", status=replace(sound.status, state=NodeState.DOWN))
     else:
@@ -117,7 +118,7 @@ def test_conversion_waits_for_a_node_that_cannot_take_part(obstacle: str) -> Non
     assert not leader.is_encrypted
     assert "w1: " in leader.error
     assert obstacle in leader.error
-    leader.change("w1", other_version_since=0, status=sound.status, description=sound.description)
+    leader.change("w1", status=sound.status, description=sound.description)
     leader.wait(15)
     assert (leader.is_encrypted, leader.error) == (True, "")
 

@@ -79,7 +79,8 @@ class StackSize(NamedTuple):
 
 def size_after(view: View, request: ReleaseRequest) -> StackSize:
     """Return the stack's size after a deployment. For other requests, return its present size."""
-    staying = {} if request.prune else {name: item.spec for name, item in services_of(view, request.stack).items()}
+    present = services_of(view, request.stack)
+    staying = {} if request.prune else {name: present[name].spec for name in present.keys() - set(request.removed)}
     services = staying | {item.spec.name: item.spec for item in request.services}
     specs = (*services.values(), *request.networks, *_files(request))
     return StackSize(len(services), sum(len(dump(spec)) for spec in specs))

@@ -268,7 +268,8 @@ def _goal(view: View, request: ReleaseRequest, services: Mapping[str, Service]) 
 
 
 def _goal_of_deployment(view: View, request: ReleaseRequest, services: Mapping[str, Service]) -> _Goal:
-    staying = [] if request.prune else [service.spec for service in services.values()]
+    leaving = set(services) if request.prune else services.keys() & set(request.removed)
+    staying = [service.spec for name, service in services.items() if name not in leaving]
     specs: dict[str, ServiceSpec] = {}
     for spec in with_default_orders(request.services, staying):
         with about_service(spec.name):
@@ -277,7 +278,7 @@ def _goal_of_deployment(view: View, request: ReleaseRequest, services: Mapping[s
             if spec.labels.get(STACK) != request.stack:
                 raise InvalidArgument(f"a service of this stack needs the label {STACK}={request.stack}")
             specs[spec.name] = _as_stored(view, spec, services.get(spec.name))
-    return _Goal(specs, services.keys() - specs.keys() if request.prune else ())
+    return _Goal(specs, leaving - specs.keys())
 
 
 def _as_stored(view: View, spec: ServiceSpec, service: Service | None) -> ServiceSpec:

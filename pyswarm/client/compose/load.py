@@ -91,11 +91,12 @@ def load(
     project = find_project(paths, environment, directory, env_files, warnings, stored)
     reader = Reader(standard_input, interpolate, name, warnings, project.stored)
     chosen = _profiles(profiles, environment, project.variables)
-    inputs = _inputs_of(project, chosen)
     hidden = () if project.stored is None or shows_values else project.stored.uses
     with hiding(hidden):
         content = reader.read(project)
     defined = content.get("services", {})
+    described = [service_name(name, key) for key, item in defined.items() if _is_chosen(item, chosen)]
+    inputs = _inputs_of(project, chosen, described)
     chosen.update(*(item.get("profiles") or () for key, item in defined.items() if service_name(name, key) in wanted))
     stack = Stack(
         folder=project.folder,
@@ -143,7 +144,7 @@ def project_name(paths: Sequence[str], environment: Mapping[str, str], directory
     return Reader("", True, "", []).project_name(find_project(paths, environment, directory, env_files, []))
 
 
-def _inputs_of(project: Project, profiles: set[str]) -> api.ReleaseInputs:
+def _inputs_of(project: Project, profiles: set[str], services: list[str]) -> api.ReleaseInputs:
     def portable(path: str) -> str:
         """Return a name that is the same in each clone. That of a file outside matches no file of the project."""
         if path == "-":
@@ -158,6 +159,7 @@ def _inputs_of(project: Project, profiles: set[str]) -> api.ReleaseInputs:
         EnvFiles=list(map(portable, project.env_files)),
         StoredVariables=project.stored is not None,
         NamedFiles=project.has_named_files,
+        Services=services,
     )
 
 

@@ -14,7 +14,6 @@ from pyswarm.client.deployment.desired import DesiredStack, with_placeholder_ids
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.hazards import hazards_of, hazards_read, report
-from pyswarm.client.lookups import services_by_name
 from pyswarm.client.reads import Read
 from pyswarm.common import api
 
@@ -51,9 +50,8 @@ def _proposal(client: Client, desired: DesiredStack, options: DeployOptions) -> 
             "CheckoutFiles": list(filter(os.path.isfile, in_checkout)),
         },
     }
-    if options.prune:
-        wanted = {spec["Name"] for spec in desired.services}
-        proposal["Removed"] = sorted(services_by_name(client, desired.name).keys() - wanted)
+    if desired.removed:
+        proposal["Removed"] = desired.removed
     return proposal
 
 

@@ -1,7 +1,7 @@
 """The desired state of a stack: the objects that its files describe, checked against the cluster."""
 
 import json
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from core.errors import InvalidArgument, PermissionDenied
@@ -26,6 +26,7 @@ from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.services import service_body
 from pyswarm.client.connection import Client, files_path
 from pyswarm.client.deployment.existing_networks import check_networks
+from pyswarm.client.deployment.left_services import removed_services
 from pyswarm.client.deployment.mount_hints import uncopied_paths
 from pyswarm.client.deployment.node_paths import label_paths
 from pyswarm.client.deployment.options import DeployOptions
@@ -65,6 +66,8 @@ class DesiredStack(NamedTuple):
     """The present specs of the files' other services, if only some are deployed."""
     stated: Mapping[str, api.StatedUpdate] = {}
     """What the files state about updates, by the names of the services whose order the leader chooses."""
+    removed: Sequence[str] = ()
+    """The names of the stack's services that the deployment removes."""
 
 
 def desired_stack(
@@ -89,16 +92,18 @@ def desired_stack(
     _check_owner(client, stack, name, intent)
     stack = with_implied_mounts(stack)
     desired, existing = _converted(client, stack, name, options, reporter)
-    _check_size(desired, existing, options.prune)
+    absent = [spec["Name"] for spec in _left_over(desired, existing)]
+    desired = desired._replace(removed=removed_services(client, stack, name, absent, options))
+    _check_size(desired, existing)
     _keep_counts(desired.services, existing)
 
     checked = with_placeholder_ids(desired.services)
     policy = policy_read(name, checked, desired.networks, intent)
-    reads = [*_check_reads(desired, checked, existing, options.prune), *next_reads(desired)]
+    reads = [*_check_reads(desired, checked), *next_reads(desired)]
     client.prefetch(reads, guard=policy)
     limit_notes = check_policy(client, stack, name, policy)
     desired = desired._replace(notes=[*desired.notes, *limit_notes])
-    _check_against_cluster(client, desired, checked, existing, options.prune, reporter)
+    _check_against_cluster(client, desired, checked, existing, reporter)
     return desired
 
 
@@ -150,9 +155,9 @@ def _warn(reporter: Reporter, warnings: Iterable[str]) -> None:
         reporter.warn_once(warning)
 
 
-def _check_size(desired: DesiredStack, existing: Sequence[api.Service], prune: bool) -> None:
+def _check_size(desired: DesiredStack, existing: Sequence[api.Service]) -> None:
     """Raise ResourceExhausted if the stack would be too large. The cluster would only say so after the builds."""
-    services = [*desired.services, *([] if prune else _left_over(desired, existing))]
+    services = [*desired.services, *_left_over(desired, existing)]
     text = json.dumps([services, desired.networks, desired.files], separators=(",", ":"))
     check_stack_size(desired.name, len(services), len(text))
 
@@ -168,7 +173,6 @@ def _check_against_cluster(
     desired: DesiredStack,
     checked: Sequence[api.ServiceSpec],
     existing: list[api.Service],
-    prune: bool,
     reporter: Reporter,
 ) -> None:
     """Raise an error for the first thing that the cluster would refuse. `checked` has placeholders for ids."""
@@ -178,17 +182,15 @@ def _check_against_cluster(
     _warn(reporter, check_networks(stack, name, known_networks))
     _check_new_networks(client, stack, desired, known_networks)
     _check_existing(stack, desired, existing)
-    _check_ports(stack, name, prune, existing)
+    _check_ports(stack, name, set(desired.removed), existing)
     by_name = {service["Spec"]["Name"]: service for service in existing}
     port_holders(desired.services, by_name)  # raises InvalidArgument
     with refusals_with_lines(stack, name, lambda body: client.ask(check_read(with_placeholder_ids([body])))):
         check_services(client, checked, reporter)
-    _check_routes(client, desired, checked, existing, prune)
+    _check_routes(client, desired, checked, existing)
 
 
-def _check_reads(
-    desired: DesiredStack, specs: Sequence[api.ServiceSpec], existing: Sequence[api.Service], prune: bool
-) -> Iterator[Read[object]]:
+def _check_reads(desired: DesiredStack, specs: Sequence[api.ServiceSpec]) -> Iterator[Read[object]]:
     """Yield the requests of the checks that follow the policy's. Those of new networks depend on these."""
     if desired.source.networks:
         yield Read("/networks")
@@ -196,13 +198,12 @@ def _check_reads(
         if _external(getattr(desired.source, f"{noun}s"), f"{noun}s", desired.name):
             yield Read(files_path(noun))
     yield check_read(specs)
-    removed = [spec["Name"] for spec in _left_over(desired, existing)] if prune else []
-    yield from route_reads(specs, removed, desired.files["secret"])
+    yield from route_reads(specs, desired.removed, desired.files["secret"])
 
 
 def _left_over(desired: DesiredStack, existing: Sequence[api.Service]) -> list[api.ServiceSpec]:
-    """Return the specs of the stack's services that are no longer in the files."""
-    names = {spec["Name"] for spec in desired.services}
+    """Return the specs of the stack's services that are neither in the files nor removed."""
+    names = {spec["Name"] for spec in desired.services}.union(desired.removed)
     own = [item["Spec"] for item in existing if (item["Spec"].get("Labels") or {}).get(STACK) == desired.name]
     return [spec for spec in own if spec["Name"] not in names]
 
@@ -293,23 +294,17 @@ def _check_new_networks(client: Client, stack: Stack, desired: DesiredStack, kno
 
 
 def _check_routes(
-    client: Client,
-    desired: DesiredStack,
-    specs: Sequence[api.ServiceSpec],
-    existing: Sequence[api.Service],
-    prune: bool,
+    client: Client, desired: DesiredStack, specs: Sequence[api.ServiceSpec], existing: Sequence[api.Service]
 ) -> None:
     """Raise an error if the cluster would refuse a route. It has the place in the files, if it is about one service."""
     keys = {service_name(desired.name, key): key for key in desired.source.services}
-    left_over = _left_over(desired, existing)
-    removed = [spec["Name"] for spec in left_over] if prune else []
     try:
-        check_routes(client, specs, removed, desired.files["secret"])
+        check_routes(client, specs, desired.removed, desired.files["secret"])
     except ApiError as error:
         if error.service not in keys:
             raise
         message = error.about(f"service {error.service}")
-        if not prune and (former := former_owner(left_over, desired.services)):
+        if former := former_owner(_left_over(desired, existing), desired.services):
             message += _if_renamed(former)
         key = keys[error.service]
         service = Section(desired.source.services[key], f"services.{key}")
@@ -367,11 +362,10 @@ def _check_mistaken_keys(service: Section, current: api.ServiceSpec, desired: ap
             section.fail(key, f"{reason}. Correct or delete it: the deployment would remove {loss}")
 
 
-def _check_ports(stack: Stack, name: str, prune: bool, existing: Sequence[api.Service]) -> None:
+def _check_ports(stack: Stack, name: str, removed: Collection[str], existing: Sequence[api.Service]) -> None:
     """Raise StackError if a service of the stack publishes the same port as another service.
 
-    Several services may publish the same port in host mode. If `prune` is true, the stack's services that are no longer
-    in the files do not count.
+    Several services may publish the same port in host mode. The services `removed` do not count.
     """
     own = {service_name(name, key) for key in stack.services}
     held = PortHolders[tuple[str, str]]()
@@ -379,7 +373,7 @@ def _check_ports(stack: Stack, name: str, prune: bool, existing: Sequence[api.Se
     left_over -= own
     for other in existing:
         spec = other["Spec"]
-        if spec["Name"] in own or (prune and spec["Name"] in left_over):
+        if spec["Name"] in own or spec["Name"] in removed:
             continue
         for binding, mode in published_ports(other.get("Endpoint")).items():
             held.add(binding, (mode, spec["Name"]))

@@ -77,7 +77,7 @@ def plan_stack(
     networks = network_names(client) if existing else {}
     lines = list(needed_builds)
     lines += _new_objects(client, desired, ids)
-    lines += _services(_as_stored(desired, existing, tried), existing, ids, networks, options.prune, show_values)
+    lines += _services(_as_stored(desired, existing, tried), existing, ids, networks, show_values)
     lines += _repeated_runs(tried, existing)
     lines += [f"~ service {item['Name']}: is stopped, and starts" for item in started_services(tried.get("Release"))]
     if lines or any("Refilled" in plan for plan in plans_of(tried.get("Release")).values()):
@@ -161,11 +161,11 @@ def _services(
     existing: Mapping[str, api.Service],
     ids: _Ids,
     networks: Mapping[str, str],
-    prune: bool,
     show_values: bool,
 ) -> Iterator[str]:
     present = specs_of(existing)
-    specs = ({} if prune else present) | {service["Name"]: service for service in desired.services}
+    specs = {name: present[name] for name in present.keys() - set(desired.removed)}
+    specs |= {service["Name"]: service for service in desired.services}
     for service in desired.services:
         if service["Name"] not in existing:
             yield f"+ service {service['Name']}"
@@ -187,10 +187,7 @@ def _services(
         if newer or any(change.restarts_tasks for change in found):
             yield from (f"    {line}" for line in planned_steps(current, service))
         yield from _rights(current, service)
-    if prune:
-        yield from (
-            f"- service {name}" for name in sorted(existing.keys() - {item["Name"] for item in desired.services})
-        )
+    yield from (f"- service {name}" for name in desired.removed)
 
 
 def _rights(current: api.ServiceSpec | None, desired: api.ServiceSpec) -> Iterator[str]:

@@ -104,6 +104,7 @@ def _release_of(desired: DesiredStack, headers: Mapping[str, Headers], options: 
         "Secrets": desired.files["secret"],
         "Configs": desired.files["config"],
         "Prune": options.prune,
+        **omit_zero(Remove=[] if options.prune else desired.removed),
         **omit_none(TTL=options.ttl),
         "KeepPaused": [spec["Name"] for spec in paused],
         **settings_of(options),

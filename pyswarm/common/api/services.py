@@ -3,6 +3,7 @@
 from typing import NotRequired, TypedDict
 
 from pyswarm.common.api.base import Labels, Meta, Version
+from pyswarm.common.api.hazards import Origin
 from pyswarm.common.api.monitoring import Finding
 from pyswarm.common.api.networks import Attachment
 from pyswarm.common.api.specs import EndpointSpec, GenericResource, Port, SecretSpec, ServiceSpec, TaskSpec
@@ -313,6 +314,7 @@ class ReleaseInputs(TypedDict):
     EnvFiles: list[str]
     StoredVariables: bool
     NamedFiles: bool
+    Services: list[str]
 
 
 class Release(TypedDict):
@@ -333,6 +335,7 @@ class Release(TypedDict):
     Commit: NotRequired[str]
     CommitTime: NotRequired[int]
     Inputs: NotRequired[ReleaseInputs]
+    Origin: NotRequired[Origin]
     Dirty: NotRequired[bool]
     Message: NotRequired[str]
     IsRollback: NotRequired[bool]

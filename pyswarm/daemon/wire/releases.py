@@ -39,6 +39,7 @@ def read_deployment(fields: Fields, stack: str, by: str) -> ReleaseRequest:
         prune=fields.flag("Prune"),
         ttl=fields.maybe_integer("TTL"),
         restarted=fields.texts("Restarted"),
+        removed=fields.texts("Remove"),
     )
 
 
@@ -85,6 +86,7 @@ def _read_inputs(fields: Fields | None) -> ReleaseInputs | None:
         has_stored_variables=fields.flag("StoredVariables"),
         has_named_files=fields.flag("NamedFiles"),
         variable_digests=fields.labels("VariableDigests"),
+        services=fields.texts("Services"),
     )
 
 
@@ -95,7 +97,12 @@ def _show_inputs(inputs: ReleaseInputs) -> api.ReleaseInputs:
         EnvFiles=list(inputs.env_files),
         StoredVariables=inputs.has_stored_variables,
         NamedFiles=inputs.has_named_files,
+        Services=list(inputs.services),
     )
+
+
+def _show_origin(origin: Origin) -> api.Origin:
+    return api.Origin(FirstCommit=origin.first_commit, Remotes=list(origin.remotes), Folder=origin.folder)
 
 
 def read_origin(fields: Fields | None) -> Origin | None:
@@ -144,6 +151,7 @@ def show_release(release: Release, details: Mapping[str, api.ReleaseProgress], w
             Commit=options.commit,
             CommitTime=options.commit_time,
             Inputs=_show_inputs(options.inputs) if options.inputs else None,
+            Origin=_show_origin(options.origin) if options.origin else None,
             Dirty=options.is_dirty,
             Message=options.message,
             IsRollback=release.is_rollback,

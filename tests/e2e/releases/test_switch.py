@@ -121,11 +121,10 @@ def test_stop_signal_waits_for_a_request_that_outlasts_the_watch(shop: Shop, way
 def test_renamed_service_takes_over_when_it_is_ready(shop: Shop, keys: dict[str, Any]) -> None:
     shop.deploy({"web": web("1", **keys)})
     renamed = {"site": web("2", f"sleep 3; {SERVE}", deploy=SHORT_WATCH, **keys)}
-    assert "If you have renamed shop_web, add --prune" in shop.deploy(renamed, exit_code=1)
     with on_port(shop) if keys else shop.requests() as requests:
         crashing = {"site": web("2", "sleep 3; echo no module; exit 3", **keys)}
-        assert "| no module" in shop.deploy(crashing, "--prune", exit_code=1)
-        shop.deploy(renamed, "--prune")
+        assert "| no module" in shop.deploy(crashing, exit_code=1)
+        shop.deploy(renamed)
         requests.wait_for("2")
         shop.run("rollback", "shop")
         requests.wait_for("1")

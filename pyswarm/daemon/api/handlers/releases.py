@@ -59,6 +59,7 @@ async def deploy(request: web.Request) -> web.Response:
     The body has the `Services`, each with its `Spec`, and the `Networks`, `Secrets` and `Configs`. The response has
     the `Outcome` (`created`, `joined` or `unchanged`) and the `Release`.
     A stack that is [too large](releases.md#limits) gets the status 413.
+    The stack's other services stay, except those named in `Remove`, or all with `Prune`.
     With a `TTL` in nanoseconds, the stack is [removed after this time](stacks.md#stacks-that-expire).
     With `Restart` instead of specs, it [restarts](releases.md#restarts) the services named in `Restarted`, or all.
     Under the policy `safe`, each changed or restarted service has a [`Plan`](stacks.md#the-plan-of-a-release).

@@ -22,7 +22,7 @@ DATA = "data"
 """The version of a database or a log, which no deployment changes in a volume."""
 TORN = "torn"
 """The given version of a file that was being overwritten when its update was cut off. Any content may be replaced."""
-UPDATE_HEADER = "pyswarm.update"
+UPDATE_HEADER = "PYSWARM.update"
 """The PAX header of an archive's first entry that has an `Update`, as JSON. The first content of a volume has none."""
 MAX_KEYS = 1_000
 """The limit for one request for the present versions in a volume."""

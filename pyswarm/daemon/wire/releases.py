@@ -194,6 +194,7 @@ def _show_service(member: ReleasedService) -> api.ReleasedService:
         "Action": member.action,
         **omit_zero(OneShot=member.is_one_shot, NotReverted=member.spared, Conflict=member.conflict),
         **omit_zero(Volumes=list(member.volumes), WasStopped=member.was_stopped),
+        **omit_zero(ReplacedVolumes=list(member.replaced_volumes)),
         **omit_none(Plan=_show_plan(member)),
     }
 

@@ -7,9 +7,8 @@ from core.model import RunOptions, Service, Task, TaskState, Volume
 from core.settings.sidecars import NETWORK
 from core.settings.socket_mounts import is_engine_socket
 from manager.rules.bindings import bindings_of
-from manager.rules.data import data_mounts
+from manager.rules.data import data_mounts, reported_unnamed
 from manager.rules.tasks import awaits_stop_of, is_live, neighbours
-from manager.rules.unnamed import unnamed_data_of
 from manager.rules.update_order import is_safe
 from manager.state.store import PENDING, View
 
@@ -36,7 +35,7 @@ def _has_own_data(view: View, service: Service, task: Task) -> bool:
     mounts = data_mounts(view, service, task.slot or 1)
     if any(mount.writes and not mount.allows_writers for mount in mounts):
         return True
-    return any(data.volume.slot == task.slot for data in unnamed_data_of(view, service.id))
+    return any(data.volume.slot == task.slot for data in reported_unnamed(view, service.id))
 
 
 def _may_be_named(task: Task) -> bool:

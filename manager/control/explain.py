@@ -28,6 +28,7 @@ from manager.diagnosis.remedies import (
     unserved_ports,
 )
 from manager.rules.impairments import impairment_text
+from manager.rules.mounts import may_have_volumes
 from manager.rules.pressure import pressure_text, shortages_of
 from manager.rules.tasks import example_task, host_of, is_dead, is_live
 from manager.rules.update_order import ORDERED
@@ -157,7 +158,8 @@ def _state_on_node(view: View, task: Task) -> str:
 
 def _node_fits(scratch: Scratch, task: Task) -> tuple[NodeFit, ...]:
     found, service = node_fits(scratch.tx, task, scratch.suspects), scratch.tx.service(task.service_id)
-    if service is None or not (task.spec.container.mounts or task.spec.container.run_options):
+    container = task.spec.container
+    if service is None or not (container.mounts or container.run_options or may_have_volumes(scratch.tx, task)):
         return found
     return tuple(
         replace(item, objections=item.objections + volumes + paths)

@@ -20,7 +20,7 @@ from manager.state.store import View
 from manager.storage.paths.advice import of_paths
 from manager.storage.targets import of_targets
 from manager.storage.volumes.findings import of_volumes
-from manager.storage.volumes.unnamed_findings import of_left_data
+from manager.storage.volumes.unnamed import of_left_data
 from manager.teams.findings import of_tokens
 from manager.teams.quota import of_teams
 from manager.workloads.autoscaler.findings import of_autoscaler

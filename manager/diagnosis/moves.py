@@ -13,7 +13,6 @@ from manager.rules.conditions import serves
 from manager.rules.last_servers import has_extended_grace
 from manager.rules.nodes import end_of_silence, hostname_of, reports_engine_error
 from manager.rules.tasks import holds_slot, host_of, is_dirty, is_unplaceable, label_of, neighbours, service_for
-from manager.rules.unnamed import has_unnamed_data
 from manager.rules.waits import may_still_run, runs_to_its_end, silence_endured_by
 from manager.state.store import View
 from manager.stops.gate import reason_to_leave, why_must_stay
@@ -103,8 +102,6 @@ def _what_follows(view: View, task: Task) -> str:
         return ", because a new router could not reach the tasks that may still run there"
     if runs_to_its_end(view, task):
         return "; after that, its result counts as unknown"
-    if has_unnamed_data(view, task):
-        return "; after that, it starts without the data of its unnamed volumes"
     return ", so that it does not run twice"
 
 

@@ -19,7 +19,6 @@ from core.model import (
     Reachability,
     Role,
     Service,
-    Silence,
     Task,
     TaskState,
     Volume,
@@ -46,7 +45,6 @@ from manager.rules.nodes import hostname_of
 from manager.rules.pressure import is_last_choice
 from manager.rules.sidecars import is_sidecar, members_of, tasks_beside
 from manager.rules.tasks import is_live
-from manager.rules.unnamed import has_unnamed_data, unnamed_data_on
 from manager.state.store import Transaction, View
 from manager.storage.paths.advice import folders_on
 from manager.storage.targets import cluster_plan
@@ -280,24 +278,12 @@ def _data(view: View, node: Node, now: int, has_backup: bool) -> Iterator[Findin
             yield _of_replicated(view, service, volume)
         else:
             yield _gap(Code.DATA_LOSS, f"volume {name} has no copy", *_first_backup(view, volume))
-    yield from _unnamed_data(view, node)
     for folder in folders_on(view, node.id):
         remedy = "keep its data in a named volume, which can have backups. To see its services"
         yield _gap(Code.DATA_LOSS, f"the folder {folder} has no copy", remedy, "pyswarm path ls")
     images = sorted(engine_name(reference_of(image.spec)) for image in last_copies_on(view, node.id))
     if images and not has_backup:
         yield _gap(Code.DATA_LOSS, f"these images have no copy: {_listed(images)}", "add a node", _ADD_NODE)
-
-
-def _unnamed_data(view: View, node: Node) -> Iterator[Finding]:
-    used = [data for data in unnamed_data_on(view.node(node.id)) if data.copy is None]
-    waiting = {data.volume.service_name for data in used if data.endured_silence is Silence.LONG}
-    others = {data.volume.service_name for data in used} - waiting
-    for wait, names in (("five minutes", waiting), ("the grace period", others)):
-        if names:
-            message = f"after {wait}, these start without the data of their unnamed volumes: {_listed(sorted(names))}"
-            remedy = "give the volumes names, as docs/reference/volumes.md#unnamed-volumes shows"
-            yield Finding(Code.DATA_LOSS, Severity.WARNING, message, remedy)
 
 
 def _of_replicated(view: View, service: Service, volume: Volume) -> Finding:
@@ -365,7 +351,7 @@ def _has_only_movable_replicas_on(view: View, service: Service, node: Node) -> b
         return False
     live = [task for task in view.tasks_of_service(service.id) if is_live(task)]
     slots = {task.slot for task in live}
-    if len(slots) < 2 or any(task.node_id != node.id or task.volumes or has_unnamed_data(view, task) for task in live):
+    if len(slots) < 2 or any(task.node_id != node.id or task.volumes for task in live):
         return False
     if any(group_bindings(view, service, slot) for slot in slots):
         return False

@@ -44,7 +44,6 @@ from manager.rules.waits import lost_migration, unknown_end
 from manager.state.store import View
 from manager.storage.migrations import of_replaced_data
 from manager.storage.volumes import findings
-from manager.storage.volumes.unnamed_findings import of_used_data
 from manager.teams import policy
 from manager.workloads.cron_findings import of_cron_job
 
@@ -91,7 +90,6 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
         *findings.of_tasks(view, service, live, now, shown=main_reason(filter(is_waiting, live))),
         *findings.splits(view, service, live),
         *findings.replacements(view, service),
-        *of_used_data(view, service),
         *findings.transfers(view, service),
         *of_replaced_data(view, service),
         *policy.findings_of(view, service),

@@ -12,16 +12,16 @@ from core.settings.paths import SHARED
 from core.settings.routes import is_router
 from core.settings.socket_mounts import normal_path
 from core.settings.stops import StopReason
+from core.settings.unnamed_volumes import is_unnamed
 from core.settings.volumes import PLACEMENT, Policy
 from core.words import shortened
 from manager.hazards.proposal import Hazard, Proposal, for_services, listed, promotions, service_changes, services_named
 from manager.rules.bindings import has_order_start_first, size_of, users_of
 from manager.rules.conditions import RUNS, condition_of
-from manager.rules.data import DataMount, abandoned_volumes, data_mounts, unbound_data, written_data
+from manager.rules.data import DataMount, abandoned_volumes, data_mounts, node_with_cache, unbound_data, written_data
 from manager.rules.nodes import hostname_of
 from manager.rules.sidecars import is_sidecar, main_of, members_of
 from manager.rules.tasks import may_have, replaces_tasks, satisfies
-from manager.rules.unnamed import has_unnamed_data
 from manager.rules.update_order import has_local_data, starts_first
 from manager.state.store import View
 from manager.stops.gate import why_must_stay
@@ -73,7 +73,7 @@ def _changed_mounts(view: View, proposal: Proposal, old: Service, new: Service) 
     new_mounts = data_mounts(view, new)
     added_targets = sorted(mount_targets(new) - mount_targets(old))
     for mount in data_mounts(view, old):
-        if not mount.hosts or mount.is_cache or mount.name in proposal.left_data:
+        if not mount.hosts or mount.is_cache or mount.name in proposal.left_data or is_unnamed(mount.name):
             continue
         if kept := [item for item in new_mounts if item.name == mount.name]:
             texts = _changes_of_kept(new.spec.name, mount, kept, added_targets)
@@ -106,7 +106,7 @@ def _changes_of_kept(
 def _rename_advice(old: DataMount, new_mounts: Sequence[DataMount]) -> str:
     """Return further sentences if an empty volume takes the place of the volume `old`."""
     new = next((mount for mount in new_mounts if mount.target == old.target), None)
-    if new is None or not old.is_volume or not _is_empty_volume(new):
+    if new is None or is_unnamed(old.name) or not old.is_volume or not _is_empty_volume(new):
         return ""
     text = f". The service starts with the empty {new}. To keep the data, mount the old volume"
     if old.is_per_slot:  # with the first slot's name, all replicas would share one volume
@@ -120,7 +120,7 @@ def _abandoned_volumes(view: View, proposal: Proposal, service: Service) -> Iter
     Refuse only a deployment, because a single service with a common name may be unrelated to the removed one.
     """
     mounts = data_mounts(view, service)
-    former = abandoned_volumes(view, service)
+    former = [volume for volume in abandoned_volumes(view, service) if not is_unnamed(volume.spec.name)]
     if not mounts or {mount.name for mount in mounts} & {volume.spec.name for volume in former}:
         return
     empty = next((mount for mount in mounts if mount.writes and _is_empty_volume(mount)), None)
@@ -284,7 +284,7 @@ def rebalanced_tasks(view: View, proposal: Proposal) -> Iterator[Hazard]:
 def _may_move_stop_first(view: View, service: Service, task: Task) -> bool:
     if not task.slot or is_sidecar(service) or is_router(task) or starts_first(view, service):
         return False
-    if has_local_data(view, task) or has_unnamed_data(view, task):
+    if has_local_data(view, task) or node_with_cache(view, task):
         return False
     if any(unbound_data(view, member) for member in members_of(view, service)):
         return False

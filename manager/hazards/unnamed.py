@@ -1,45 +1,61 @@
 """Rules for changes after which a service lacks the data of an unnamed volume."""
 
 from collections.abc import Iterator
-from dataclasses import replace
+from itertools import product
 from posixpath import normpath
 
-from core.model import MountType, Service, ServiceSpec, Task
+from core.model import MountType, Service, ServiceSpec, Task, Volume
 from core.settings.hazards import HazardCode, on_unnamed_volume
 from core.settings.service import settings_of
-from manager.hazards.departures import reasons_to_leave
+from core.settings.unnamed_volumes import is_unnamed
+from core.settings.volumes import Policy
 from manager.hazards.proposal import Hazard, Proposal, promotions, service_changes, services_named
 from manager.hazards.services import mount_targets, restarted_services, running_tasks
-from manager.rules.nodes import hostname_of
-from manager.rules.sidecars import is_sidecar, tasks_beside
-from manager.rules.tasks import replicas_of, satisfies
-from manager.rules.unnamed import UnnamedData, is_hidden_by, passes_to, used_data_of
-from manager.rules.update_order import starts_first
+from manager.hazards.writers import is_same_program
+from manager.rules.bindings import policy_of
+from manager.rules.mounts import is_at, is_covered, unnamed_volumes
+from manager.rules.sidecars import is_sidecar
 from manager.state.store import View
 
 
-def left_by_services(view: View, proposal: Proposal) -> Iterator[Hazard]:
-    """Yield a hazard for each written volume that no next task gets."""
-    for service in services_named(view, proposal.removed):
-        yield from (_left(data, "it is removed") for data in used_data_of(view, service.id))
-    for old, new in service_changes(view, proposal):
-        if old is not None and replicas_of(new) < replicas_of(old):
-            surplus = (data for data in used_data_of(view, old.id) if data.volume.slot > replicas_of(new))
-            yield from (_left(data, "it is scaled down") for data in surplus)
-    for service, spec in _replaced(view, proposal):
-        for data in used_data_of(view, service.id):
-            if cause := _why_not_passed_on(view, proposal, data, replace(service, spec=spec)):
-                yield _left(data, cause)
+def hidden(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    """Refuse a mount or a new name of a service that would start it without the data of an unnamed volume."""
+    changes = list(service_changes(view, proposal))
+    for old, new in changes:
+        for volume in _with_data(view, proposal, new):
+            name = volume.spec.name
+            if old is not None and is_covered(name, old.spec.task):
+                continue
+            for mount in new.spec.task.container.mounts:
+                if mount.source and is_at(name, mount.target):
+                    successor = mount.source if mount.type is MountType.VOLUME else ""
+                    yield _refusal(volume, f"the new mount of {new.spec.name} at {mount.target} hides", successor)
+    for removed in services_named(view, proposal.removed):
+        renamed = (new for old, new in changes if old is None and is_same_program(removed.spec, new.spec))
+        for new, volume in product(renamed, _with_data(view, proposal, removed)):
+            successor = new.spec.name + volume.spec.name.removeprefix(removed.spec.name)
+            yield _refusal(volume, f"{new.spec.name} does not get", successor)
 
 
-def left_on_node(view: View, proposal: Proposal) -> Iterator[Hazard]:
-    node = proposal.updated_node
-    if node is None:
-        return
-    for task, _ in reasons_to_leave(view, node):
-        for member in (task, *tasks_beside(view, task)):
-            there = (data for data in used_data_of(view, member.service_id) if data.node.id == node.id)
-            yield from (_left(data, "its task has to leave the node") for data in there)
+def _with_data(view: View, proposal: Proposal, service: Service) -> list[Volume]:
+    volumes = (volume for _, volume in unnamed_volumes(view, service) if volume.has_data and not volume.removed)
+    needed = (volume for volume in volumes if policy_of(view, volume.labels) is not Policy.ANY)
+    return [volume for volume in needed if volume.spec.name not in proposal.left_data]
+
+
+def _refusal(volume: Volume, cause: str, successor: str) -> Hazard:
+    """`successor` is the volume that should get the data; empty for a folder."""
+    name = volume.spec.name
+    advice = "copy it with `pyswarm cp`"
+    if successor:
+        advice = (
+            f"run `pyswarm service scale {volume.service_name}=0` and "
+            f"`pyswarm volume adopt {successor} --node {volume.hostname} --copy {name}`"
+        )
+    message = f"{cause} the data in volume {name}. To keep it, first {advice}"
+    return Hazard(
+        HazardCode.HIDDEN, message, f"To continue without that data, which is not deleted, add `--leave-data {name}`"
+    )
 
 
 def deleted(view: View, proposal: Proposal) -> Iterator[Hazard]:
@@ -79,32 +95,6 @@ def _replaced(view: View, proposal: Proposal) -> Iterator[tuple[Service, Service
         yield old, new.spec
 
 
-def _why_not_passed_on(view: View, proposal: Proposal, data: UnnamedData, service: Service) -> str:
-    spec = service.spec.task
-    if is_hidden_by(data.volume, spec):
-        return "it gets another mount there"
-    if not passes_to(data.volume, spec):
-        return "its new image brings its own files there"
-    if not satisfies(data.node, spec):
-        return "its constraints exclude the node"
-    if not settings_of(service.spec).has_safe_defaults:
-        return "its policy is not `safe`"
-    overlaps = starts_first(view, service)
-    if proposal.overlapping is not None:
-        overlaps = service.spec.name in proposal.overlapping
-    return "its new task starts first" if overlaps else ""
-
-
-def _left(data: UnnamedData, cause: str) -> Hazard:
-    volume = data.volume
-    what = "the data of" if volume.is_written else "what it saves at its stop in"
-    message = (
-        f"{volume.service_name} leaves {what} its unnamed volume at {volume.target} behind, because {cause}. "
-        f"{hostname_of(data.node)} keeps it for a week, and `pyswarm explain --all` then shows how to give it a name"
-    )
-    return Hazard(HazardCode.UNNAMED_VOLUME, message, service=volume.service_name)
-
-
 def _deleted_with(view: View, service: Service, new_spec: ServiceSpec) -> Iterator[Hazard]:
     tasks = [task for task in running_tasks(view, service) if not _keeps_data(task)]
     if not tasks or is_sidecar(service):  # a sidecar may have the volumes of its main task
@@ -125,4 +115,4 @@ def _deleted_with(view: View, service: Service, new_spec: ServiceSpec) -> Iterat
 
 def _keeps_data(task: Task) -> bool:
     """Return whether the task's node keeps and reports the data of its unnamed volumes."""
-    return settings_of(task.spec).has_safe_defaults
+    return settings_of(task.spec).has_safe_defaults or any(is_unnamed(claim.name) for claim in task.volumes)

@@ -49,7 +49,7 @@ def second_writers(view: View, proposal: Proposal) -> Iterator[Hazard]:
         for other in others:
             if other.spec.name in leaving:
                 yield from _beside_former(proposal, writer, other)
-            elif _is_same_program(writer.spec, other.spec):
+            elif is_same_program(writer.spec, other.spec):
                 twins.add(other.spec.name)
         if len(twins) > 1 and _needs_one_writer(writer.mount):
             sharing = f". If several writers are safe, label it {SHARING}=all" if writer.mount.is_volume else ""
@@ -103,14 +103,14 @@ def _unchanged_writers(view: View, proposal: Proposal, writer: _Writer) -> Itera
 
 
 def _is_renamed(writer: _Writer, former: _Writer) -> bool:
-    if _is_same_program(writer.spec, former.spec):
+    if is_same_program(writer.spec, former.spec):
         return True
     # The name of a built image follows that of its service.
     are_built = all(is_cluster_image(item.spec.task.container.image) for item in (writer, former))
     return are_built and writer.mount.target == former.mount.target and _command(writer.spec) == _command(former.spec)
 
 
-def _is_same_program(one: ServiceSpec, other: ServiceSpec) -> bool:
+def is_same_program(one: ServiceSpec, other: ServiceSpec) -> bool:
     return _command(one) == _command(other) and not _image_names(one).isdisjoint(_image_names(other))
 
 
@@ -136,7 +136,7 @@ def check_no_second_writer(view: View, spec: ServiceSpec) -> None:
         if mounted.is_read_only or settings_of(volume.labels if volume else mounted.labels).sharing is Sharing.ALL:
             continue
         for task, use in tasks_using(view, mounted.name):
-            is_copy = task.service_name == spec.name or _is_same_program(spec, ServiceSpec(task=task.spec))
+            is_copy = task.service_name == spec.name or is_same_program(spec, ServiceSpec(task=task.spec))
             if is_copy and is_live(task) and not use.is_read_only:
                 raise FailedPrecondition(
                     f"{task.service_name} is writing to volume {mounted.name}, which allows one writer: name the "

@@ -29,7 +29,6 @@ from manager.rules.tasks import (
     service_for,
     successor,
 )
-from manager.rules.unnamed import has_unnamed_data
 from manager.rules.update_order import is_safe, may_run_twice, moves_start_first, planned_order
 from manager.state.store import Event, Transaction, View
 from manager.state.worklist import Timers, Worklist
@@ -86,7 +85,7 @@ def _is_doubled_while_silent(view: View, service: Service, task: Task) -> bool:
     has_node = task.status.state >= TaskState.ASSIGNED
     if not has_node or not is_silent(view.node(task.node_id)):
         return False
-    return may_run_twice(view, service, task) and not has_unnamed_data(view, task)
+    return may_run_twice(view, service, task)
 
 
 def _add_replacement(tx: Transaction, service: Service, task: Task, ids: IdSource, now: int) -> None:

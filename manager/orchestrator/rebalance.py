@@ -18,13 +18,12 @@ from manager.orchestrator.layout import Layout, Loads
 from manager.orchestrator.update_status import is_unfinished
 from manager.rules.bindings import group_bindings
 from manager.rules.conditions import group_serves
-from manager.rules.data import unbound_data
+from manager.rules.data import node_with_cache, unbound_data
 from manager.rules.images import last_fetch
 from manager.rules.nodes import hostname_of, node_changed
 from manager.rules.pressure import is_last_choice
 from manager.rules.sidecars import main_task_of, members_of, tasks_beside
 from manager.rules.tasks import ended_by_itself, example_task, holds_slot, in_order, is_unplaceable, new_task
-from manager.rules.unnamed import has_unnamed_data
 from manager.scheduler.dry_run import Demand, why_no_node
 from manager.scheduler.fits import objections_on
 from manager.scheduler.requirements import current_requirements
@@ -66,7 +65,7 @@ class _Run:
             runs = group_serves(tx, live[0])
             # A task without claims may have bound volumes too. The scheduler would send its new task to their home.
             is_bound = self._has_unbound_data or bool(live[0].volumes or group_bindings(tx, service, slot))
-            is_bound = is_bound or has_unnamed_data(tx, live[0])
+            is_bound = is_bound or any(node_with_cache(tx, task) for task in (live[0], *tasks_beside(tx, live[0])))
             self.layout.put(slot, live[0].node_id, movable=runs and not is_bound and _may_move(tx, live[0]))
             if not runs and not is_bound:
                 self.unsettled.add(slot)

@@ -12,7 +12,7 @@ from core.settings.stops import StopReason
 from manager.orchestrator.moves import move_if_needed
 from manager.orchestrator.ordered import advance, in_turn, waits_for_slot
 from manager.orchestrator.restart import is_filled, restart
-from manager.rules.bindings import can_bind, has_slot_volumes, own_slots
+from manager.rules.bindings import can_bind, has_slot_volumes, own_slots, slots_with_unnamed
 from manager.rules.clients import has_switched, is_switched, is_switching, pool_move_of
 from manager.rules.conditions import Condition, condition_of
 from manager.rules.logins import login_changed
@@ -211,7 +211,9 @@ def _keep_present(view: View, service: Service, filled: set[int], slots: dict[in
     if lacking < 0:
         surplus = deque(islice(removal_order(view, service, present, slots), -lacking))
         return _Plan(missing=deque(sorted(stopped.difference(surplus))), surplus=surplus)
-    free = (slot for slot in count(1) if slot not in present)
+    with_data = {slot for member in members_of(view, service) for slot in slots_with_unnamed(view, member)}
+    unused = (slot for slot in count(1) if slot not in present and slot not in with_data)
+    free = chain(sorted(with_data - present), unused)
     return _Plan(missing=deque([*sorted(stopped), *islice(free, lacking)]))
 
 
@@ -232,7 +234,7 @@ def removal_order(view: View, service: Service, filled: set[int], slots: dict[in
     Slots whose tasks have failed, or whose nodes are down, come first. A slot that keeps the volume of the former
     single replica comes last.
     """
-    members = (member for member in members_of(view, service) if can_bind(member))
+    members = (member for member in members_of(view, service) if can_bind(view, member))
     kept = {slot for member in members for slot in own_slots(view, member)} & filled
     failed = {slot for slot in filled - kept if _has_failed(view, slots[slot])}
     others = _scale_down_order(filled - kept - failed, slots)

@@ -9,12 +9,12 @@ from itertools import islice
 from core.clock import SECOND
 from core.model import FailureStreak, RestartCondition, RestartPolicy, Service, Shortage, Task, TaskState
 from core.settings.labels import STACK
+from manager.rules.data import node_with_cache
 from manager.rules.impairments import hang_of
 from manager.rules.paths import is_only_place
 from manager.rules.pressure import never_started, shortages_of
 from manager.rules.releases import active_release
 from manager.rules.tasks import END_OF_STREAK, is_wanted, may_have, run_time, service_for, was_rejected_by_node
-from manager.rules.unnamed import has_unnamed_data
 from manager.rules.update_order import has_local_data, may_run_twice
 from manager.rules.waits import is_irreplaceable
 from manager.scheduler.fits import objections_on
@@ -114,7 +114,7 @@ def _may_run_again(service: Service, task: Task) -> bool:
 
 
 def _is_tied_to_node(view: View, task: Task) -> bool:
-    has_data = bool(task.volumes) or is_only_place(view, task) or has_unnamed_data(view, task)
+    has_data = bool(task.volumes) or is_only_place(view, task) or bool(node_with_cache(view, task))
     return not task.slot or task.main is not None or has_data
 
 

@@ -29,9 +29,9 @@ from core.settings.releases import Action
 from core.settings.volumes import BACKUP, BACKUP_BEFORE, BACKUP_MODE, BACKUP_ON_MIGRATION, BackupMode, settings_of
 from manager.diagnosis.quorum import all_volumes
 from manager.rules import members
-from manager.rules.bindings import present, tasks_using, users_of
+from manager.rules.bindings import present, slots_with_unnamed, tasks_using, users_of
 from manager.rules.databases import holds_database
-from manager.rules.mounts import Mounted, mounted_by
+from manager.rules.mounts import Mounted, mounted_by, volumes_of_slot
 from manager.rules.nodes import is_lost
 from manager.rules.releases import count_of, unpacked
 from manager.rules.tasks import is_live
@@ -65,12 +65,12 @@ def planned_backups(
 
     A rollback does not wait for a database's backup: the release that it undoes has made one.
     """
-    labels = _labels_by_volume(specs.values())
+    labels = _labels_by_volume(view, specs.values())
     names = set(labels)
     if not any(map(_is_migration, changed)):
         updated = (specs[member.name] for member in changed if member.action == Action.UPDATE and not is_rollback)
         databases = (spec for spec in updated if _is_database_with_new_image(view, spec))
-        names = {mounted.name for spec in databases for mounted in _volumes_of(spec) if not mounted.is_read_only}
+        names = {mounted.name for spec in databases for mounted in _volumes_of(view, spec) if not mounted.is_read_only}
     return tuple(ReleaseBackup(name) for name in sorted(names) if _needs_backup(view, name, labels[name]))
 
 
@@ -81,10 +81,10 @@ def _is_database_with_new_image(view: View, spec: ServiceSpec) -> bool:
     return is_store(container.image, ()) or any(holds_database(container, mount.target) for mount in container.mounts)
 
 
-def _labels_by_volume(specs: Iterable[ServiceSpec]) -> dict[str, dict[str, str]]:
+def _labels_by_volume(view: View, specs: Iterable[ServiceSpec]) -> dict[str, dict[str, str]]:
     labels: dict[str, dict[str, str]] = {}
     for spec in specs:
-        for mounted in _volumes_of(spec):
+        for mounted in _volumes_of(view, spec):
             labels.setdefault(mounted.name, {}).update(mounted.labels)
     return labels
 
@@ -93,16 +93,16 @@ def _is_migration(member: ReleasedService) -> bool:
     return member.action != Action.REMOVE and (member.is_one_shot or member.had_completed)
 
 
-def _volumes_of(spec: ServiceSpec) -> Iterator[Mounted]:
+def _volumes_of(view: View, spec: ServiceSpec) -> Iterator[Mounted]:
     service = Service(spec=spec)
-    of_first_slot = mounted_by(service, 1)
-    yield from of_first_slot
-    if any(mounted.is_per_slot for mounted in of_first_slot):
-        for slot in range(2, count_of(spec) + 1):
-            yield from mounted_by(service, slot)
+    slots = {1, *slots_with_unnamed(view, service)}
+    if any(mounted.is_per_slot for mounted in mounted_by(service, 1)):
+        slots.update(range(2, count_of(spec) + 1))
+    for slot in sorted(slots):
+        yield from volumes_of_slot(view, service, slot)
 
 
-def _planned_groups(release: Release) -> partners.Groups:
+def _planned_groups(view: View, release: Release) -> partners.Groups:
     """Return the names of the volumes that each task of the release uses with its sidecars."""
     specs = {spec.name.lower(): spec for spec in unpacked(release.specs).wanted.values()}
     groups: dict[tuple[str, int], set[str]] = {}
@@ -110,7 +110,7 @@ def _planned_groups(release: Release) -> partners.Groups:
         sidecar = service_settings.settings_of(spec).sidecar
         main = specs.get(sidecar.main.lower(), spec) if sidecar is not None else spec
         for slot in range(1, max(count_of(main), 1) + 1):
-            names = (mounted.name for mounted in mounted_by(Service(spec=spec), slot))
+            names = (mounted.name for mounted in volumes_of_slot(view, Service(spec=spec), slot))
             groups.setdefault((main.name, slot), set()).update(names)
     return list(groups.values())
 
@@ -158,8 +158,8 @@ def _apply_new_plans(tx: Transaction, release: Release, now: int) -> None:
 
     The controller of volumes returns to the services' labels when the release no longer waits for the backups.
     """
-    labels = _labels_by_volume(unpacked(release.specs).wanted.values())
-    planned = _planned_groups(release)
+    labels = _labels_by_volume(tx, unpacked(release.specs).wanted.values())
+    planned = _planned_groups(tx, release)
     for backup in release.backups:
         if (first := tx.named(Volume, backup.volume)) is not None:
             for volume in partners.belonging_together(tx, first, lambda other: other.has_data, planned):
@@ -201,7 +201,7 @@ def _is_briefly_unavailable(view: View, name: str) -> bool:
 def _request(tx: Transaction, release: Release, ids: IdSource, now: int) -> tuple[ReleaseBackup, ...]:
     """Start the backups. Return them with those of the volumes that are copied in the same pauses."""
     requested: dict[str, ReleaseBackup] = {}
-    planned = _planned_groups(release)
+    planned = _planned_groups(tx, release)
     for backup in release.backups:
         if backup.volume in requested:
             continue

@@ -28,6 +28,7 @@ from core.settings.labels import STACK
 from core.settings.one_offs import OF_STACK
 from core.settings.releases import Cause
 from core.settings.stacks import has_prefix, is_in_stack
+from core.settings.unnamed_volumes import is_unnamed
 from core.units import format_duration
 from manager.rules.bindings import users_of
 from manager.rules.mounts import Mounted, mounted_by
@@ -118,7 +119,9 @@ def remove_expired(tx: Transaction, stack: str, expiry: Expiry, ids: IdSource, n
                 remove_stack_object(tx, type(item), item.id)
     if environment := tx.named(Environment, stack):
         tx.delete(Environment, environment.id)
-    left = [name for name in expiry.volumes if _is_left(tx, stack, name)]
+    unnamed = (item.spec.name for item in tx.all(Volume) if is_unnamed(item.spec.name))
+    names = (*expiry.volumes, *(name for name in unnamed if has_prefix(stack, name)))
+    left = [name for name in names if _is_left(tx, stack, name)]
     if not left:
         set_expiry(tx, stack, None)
         return

@@ -17,7 +17,6 @@ from manager.rules.clients import is_switching
 from manager.rules.data import written_data
 from manager.rules.releases import changed_services, is_first, services_of, unpacked
 from manager.rules.tasks import is_live
-from manager.rules.unnamed import unnamed_data_of
 from manager.state.store import View
 
 
@@ -101,14 +100,13 @@ def _exposed_volumes(view: View, release: Release, service: Service | None) -> t
 
 
 def _data_at_risk(view: View, release: Release, service: Service) -> list[str]:
-    """Return the service's volumes for one writer, and after a write, the paths of its folders and unnamed volumes."""
+    """Return the service's volumes for one writer, and after a write, the paths of its folders."""
     names = exclusive_volumes(view, service)
     has_written = any(task.status.has_written for task in _started_with_new_image(view, release, service))
     if release.watch is None or not has_written or is_switching(service):
         return names
     folders = (mount.name for mount in written_data(view, service) if not mount.is_volume)
-    unnamed = (data.volume for data in unnamed_data_of(view, service.id))
-    return [*names, *sorted({*folders, *(volume.target for volume in unnamed if not volume.has_image_files)})]
+    return [*names, *sorted(set(folders))]
 
 
 def _is_failure_of_program(view: View, failure: ReleaseCause) -> bool:

@@ -21,9 +21,10 @@ from core.model import (
 from core.settings import ready
 from core.settings.one_offs import ONE_OFF
 from core.settings.service import settings_of as service_settings
+from core.settings.unnamed_volumes import is_unnamed, owner_of
 from core.settings.volumes import MOVE_ON_DRAIN, Policy, Sharing, settings_of
 from manager.rules.databases import shares_database_volume
-from manager.rules.mounts import Mounted, has_named_volumes, mounted_by
+from manager.rules.mounts import Mounted, has_named_volumes, is_covered, mounted_by, unnamed_volumes, volumes_of_slot
 from manager.rules.nodes import is_lost, is_silent, must_leave
 from manager.rules.paths import is_only_place
 from manager.rules.sidecars import main_of, members_of, tasks_beside
@@ -56,17 +57,17 @@ def policy_of(view: View, labels: Mapping[str, str]) -> Policy:
     return settings_of(labels).placement or default_policy(view)
 
 
-def can_bind(service: Service) -> bool:
+def can_bind(view: View, service: Service) -> bool:
     """Return whether the service may have bound volumes at all."""
     is_replicated = service.spec.mode in (ServiceMode.REPLICATED, ServiceMode.REPLICATED_JOB)
-    return is_replicated and has_named_volumes(service.spec.task)
+    return is_replicated and (has_named_volumes(service.spec.task) or bool(unnamed_volumes(view, service)))
 
 
 def bindings_of(view: View, service: Service, slot: int, spec: TaskSpec | None = None) -> list[Binding]:
     """Return the slot's bound volumes. `spec` defaults to the service's present spec."""
     if not slot:
         return []
-    found = (_binding(view, service, slot, mounted) for mounted in mounted_by(service, slot, spec))
+    found = (_binding(view, service, slot, mounted) for mounted in volumes_of_slot(view, service, slot, spec))
     return [binding for binding in found if binding is not None]
 
 
@@ -162,22 +163,30 @@ def _kept_slot(view: View, service: Service, volume: Volume) -> int:
 
 
 def own_slots(view: View, service: Service) -> set[int]:
-    """Return the slots that keep a volume which all replicas mount under the same name."""
+    """Return the slots that keep an unnamed volume, or one that all replicas mount under the same name."""
     volumes = (view.named(Volume, mounted.name) for mounted in mounted_by(service, 1) if not mounted.is_per_slot)
     own = (volume for volume in volumes if volume is not None and volume.service_name == service.spec.name)
-    return {_kept_slot(view, service, volume) for volume in own}
+    kept = {_kept_slot(view, service, volume) for volume in own}
+    return kept | slots_with_unnamed(view, service)
+
+
+def slots_with_unnamed(view: View, service: Service) -> set[int]:
+    volumes = unnamed_volumes(view, service)
+    return {slot for slot, volume in volumes if not is_covered(volume.spec.name, service.spec.task)}
 
 
 def exclusive_volumes(view: View, service: Service) -> list[str]:
     """Return names of volumes because of which an old task must end before its replacement starts."""
-    if not can_bind(service):
+    if not can_bind(view, service):
         return []
     bindings = (binding for slot in {1, *own_slots(view, service)} for binding in bindings_of(view, service, slot))
     return sorted({binding.mounted.name for binding in bindings if not binding.is_shared})
 
 
 def has_slot_volumes(view: View, service: Service) -> bool:
-    return can_bind(service) and any(binding.mounted.is_per_slot for binding in bindings_of(view, service, 1))
+    """Return whether a template gives each slot a bound volume."""
+    bindings = bindings_of(view, service, 1) if can_bind(view, service) else []
+    return any(binding.mounted.is_per_slot and not is_unnamed(binding.mounted.name) for binding in bindings)
 
 
 def present(view: View, name: str) -> list[tuple[Node, LocalVolume]]:
@@ -202,6 +211,11 @@ def slots_using(view: View, name: str) -> Iterator[tuple[Service, int, Mounted]]
 
     If all slots of a service mount the volume, the slot is 1.
     """
+    if owner := owner_of(name):
+        if service := view.service_by_name(owner.service_name):
+            mounts = volumes_of_slot(view, service, owner.slot)
+            yield from ((service, owner.slot, mounted) for mounted in mounts if mounted.name == name)
+        return
     templated = {service.id: service for service in view.find(Service, "volume", TEMPLATED)}
     services = {service.id: service for service in view.find(Service, "volume", name)} | templated
     slots = _likely_slots(view, name) if templated else []
@@ -238,7 +252,8 @@ def tasks_using(view: View, name: str) -> Iterator[tuple[Task, Mounted]]:
     for service, slot, mounted in slots_using(view, name):
         tasks = view.tasks_of_slot(service.id, slot) if mounted.is_per_slot else view.tasks_of_service(service.id)
         for task in tasks:
-            if task.spec is service.spec.task or name in (item.name for item in mounted_by(service, slot, task.spec)):
+            is_current = task.spec is service.spec.task
+            if is_current or name in (item.name for item in volumes_of_slot(view, service, slot, task.spec)):
                 yield task, mounted
 
 
@@ -258,7 +273,7 @@ def used_together(view: View, volume: Volume, counts: Callable[[Volume], bool]) 
     while unchecked:
         for service, slot, mounted in slots_using(view, unchecked.pop().spec.name):
             for each in {slot} if mounted.is_per_slot else _slots_to_check(view, service):
-                bindings = group_bindings(view, service, each) if can_bind(service) else []
+                bindings = group_bindings(view, service, each) if can_bind(view, service) else []
                 if all(binding.mounted.name != mounted.name for binding in bindings):
                     continue
                 for other in (binding.volume for binding in bindings):

@@ -1,15 +1,28 @@
-"""Finds the mounts of a service that hold data: named volumes, and paths on the nodes."""
+"""Finds the mounts of a service that hold data: volumes, and paths on the nodes."""
 
 from dataclasses import replace
 from typing import NamedTuple
 
-from core.model import ContainerSpec, HostPath, Mount, MountType, Service, Volume
+from core.model import (
+    ContainerSpec,
+    HostPath,
+    Mount,
+    MountType,
+    Node,
+    NodeVolumes,
+    Service,
+    Task,
+    UnnamedVolume,
+    Volume,
+    VolumeCopy,
+)
 from core.settings.paths import is_data, shared_targets
 from core.settings.socket_mounts import normal_path
+from core.settings.unnamed_volumes import is_unnamed
 from core.settings.volumes import Policy, Sharing, settings_of
-from manager.rules.bindings import policy_of, present, slots_using, users_of
-from manager.rules.mounts import mounted_by
-from manager.rules.nodes import hostname_of
+from manager.rules.bindings import policy_of, present, size_of, slots_using, users_of
+from manager.rules.mounts import Mounted, mounted_by, unnamed_volumes, volumes_of_slot
+from manager.rules.nodes import hostname_of, is_usable
 from manager.rules.sidecars import main_of, members_of
 from manager.state.store import View
 
@@ -18,6 +31,7 @@ class DataMount(NamedTuple):
     name: str
     """A volume's name, or an absolute path."""
     target: str
+    """Empty for an unnamed volume, whose name has the path."""
     writes: bool
     hosts: tuple[str, ...]
     """The nodes that are known to have data in it."""
@@ -39,6 +53,13 @@ class DataMount(NamedTuple):
         return f"volume {self.name}" if self.is_volume else f"folder {self.name}"
 
 
+class UnnamedData(NamedTuple):
+    node: Node
+    volume: UnnamedVolume
+    copy: VolumeCopy | None = None
+    """Set if no task uses the data."""
+
+
 def data_mounts(view: View, service: Service, slot: int = 1) -> list[DataMount]:
     found = []
     for mount in service.spec.task.container.mounts:
@@ -47,7 +68,31 @@ def data_mounts(view: View, service: Service, slot: int = 1) -> list[DataMount]:
                 found.append(volume)
         elif mount.type is MountType.BIND and not mount.files and is_data(mount.source):
             found.append(_path(view, service, mount))
+    if unnamed_volumes(view, service):
+        unnamed = (mounted for mounted in volumes_of_slot(view, service, slot) if is_unnamed(mounted.name))
+        found += (_data_mount(view, mounted, Mount()) for mounted in unnamed)
     return found
+
+
+def reported_unnamed(view: View, service_id: str) -> list[UnnamedData]:
+    """Return the service's unnamed volumes that nodes report: those in use, and then the copies, newest first."""
+    used: list[UnnamedData] = []
+    left: list[UnnamedData] = []
+    for node in view.find(Node, "unnamed", service_id):
+        report = node.volumes or NodeVolumes()
+        used += (UnnamedData(node, volume) for volume in report.unnamed)
+        left += (UnnamedData(node, copy.unnamed, copy) for copy in report.copies if copy.unnamed)
+    left.sort(key=lambda data: data.copy.at if data.copy else 0, reverse=True)
+    return [data for data in (*used, *left) if data.volume.service_id == service_id]
+
+
+def node_with_cache(view: View, task: Task) -> str:
+    """Return the id of a usable node on which a single replica has files in an unnamed volume, or an empty string."""
+    found = reported_unnamed(view, task.service_id)
+    service = view.service(task.service_id) if found else None
+    if service is None or size_of(view, service) > 1:
+        return ""
+    return next((data.node.id for data in found if data.volume.slot == task.slot and is_usable(data.node)), "")
 
 
 def written_data(view: View, service: Service, slot: int = 1) -> list[DataMount]:
@@ -82,9 +127,10 @@ def abandoned_volumes(view: View, service: Service) -> list[Volume]:
 def _volume(view: View, service: Service, slot: int, mount: Mount) -> DataMount | None:
     """Return the mount's volume; None if it has no name, or if its name depends on the node or the task."""
     found = mounted_by(service, slot, replace(service.spec.task, container=ContainerSpec(mounts=(mount,))))
-    if not found:
-        return None
-    (mounted,) = found
+    return _data_mount(view, found[0], mount) if found else None
+
+
+def _data_mount(view: View, mounted: Mounted, mount: Mount) -> DataMount:
     volume = view.named(Volume, mounted.name)
     copies = present(view, mounted.name)
     hosts = sorted(hostname_of(node) for node, _ in copies)
@@ -94,7 +140,7 @@ def _volume(view: View, service: Service, slot: int, mount: Mount) -> DataMount 
         labels = {**(labels or volume.mount_labels), **volume.spec.labels}
     return DataMount(
         mounted.name,
-        normal_path(mount.target),
+        mount.target and normal_path(mount.target),
         writes=not mount.read_only,
         hosts=tuple(hosts),
         has_home=volume is not None,

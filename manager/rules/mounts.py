@@ -1,4 +1,4 @@
-"""Finds the named volumes that a slot of a service mounts."""
+"""Finds the volumes that a slot of a service mounts."""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -15,11 +15,16 @@ from core.model import (
     Service,
     Task,
     TaskSpec,
+    Volume,
     VolumeOptions,
 )
+from core.settings.labels import STACK
+from core.settings.socket_mounts import normal_path
 from core.settings.task_template import expand, has_templates
+from core.settings.unnamed_volumes import owner_of, unnamed_name
 from core.settings.volumes import is_name, options_digest
 from manager.rules.tasks import iteration_of
+from manager.state.store import View
 
 _BUDGET = 64 << 10
 """The number of characters that the templates of a mount may read and produce."""
@@ -27,7 +32,7 @@ _NO_OPTIONS = VolumeOptions()
 
 
 class Mounted(NamedTuple):
-    """A named volume in a slot's spec, with templates expanded."""
+    """A slot's volume, with templates expanded."""
 
     name: str
     labels: Mapping[str, str]
@@ -42,8 +47,54 @@ def has_named_volumes(spec: TaskSpec) -> bool:
     return any(mount.type is MountType.VOLUME and mount.source for mount in spec.container.mounts)
 
 
+def may_have_volumes(view: View, task: Task) -> bool:
+    return has_named_volumes(task.spec) or bool(view.find(Volume, "unnamed", task.service_name))
+
+
+def unnamed_volumes(view: View, service: Service) -> list[tuple[int, Volume]]:
+    """Return the slots and the unnamed volumes that have got a home. They outlast the service, like named ones."""
+    volumes = sorted(view.find(Volume, "unnamed", service.spec.name), key=lambda volume: volume.spec.name)
+    return [(owner.slot, volume) for volume in volumes if (owner := owner_of(volume.spec.name))]
+
+
+def volumes_of_slot(view: View, service: Service, slot: int, spec: TaskSpec | None = None) -> list[Mounted]:
+    """Return the result of `mounted_by`, and the slot's unnamed volumes that have a home."""
+    found = mounted_by(service, slot, spec)
+    for own_slot, volume in unnamed_volumes(view, service):
+        name = volume.spec.name
+        if own_slot == slot and not is_covered(name, spec or service.spec.task):
+            found.append(Mounted(name, unnamed_labels(service), is_read_only=False, is_per_slot=True, options=""))
+    return found
+
+
+def unnamed_labels(service: Service) -> dict[str, str]:
+    """Return the labels of the service's unnamed volumes, by which its stack owns them."""
+    return {key: value for key, value in service.spec.labels.items() if key == STACK}
+
+
+def is_covered(name: str, spec: TaskSpec) -> bool:
+    """Return whether the spec mounts something else at the path of this unnamed volume."""
+    container = spec.container
+    targets = [mount.target for mount in container.mounts if not _is_plain_unnamed(mount)]
+    if container.run_options is not None:
+        targets += [text.partition(":")[0] for text in container.run_options.tmpfs]
+    return any(is_at(name, target) for target in targets)
+
+
+def _is_plain_unnamed(mount: Mount) -> bool:
+    options = mount.volume or _NO_OPTIONS
+    is_local = not options_digest(options.driver, options.driver_options)
+    return mount.type is MountType.VOLUME and not mount.source and is_local
+
+
+def is_at(name: str, target: str) -> bool:
+    """Return whether the name is that of an unnamed volume at this path."""
+    owner = owner_of(name)
+    return owner is not None and name == unnamed_name(*owner, normal_path(target))
+
+
 def mounted_by(service: Service, slot: int, spec: TaskSpec | None = None) -> list[Mounted]:
-    """Return the slot's volumes, each once. `spec` defaults to the service's present spec.
+    """Return the slot's named volumes, each once. `spec` defaults to the service's present spec.
 
     Volumes whose names depend on the node or on the task's id are left out.
     """

@@ -3,6 +3,7 @@
 from core.model import MountType, ReleasedService, Service, Task, UpdateState
 from core.settings.releases import Action, Method, State
 from core.settings.service import settings_of
+from core.settings.unnamed_volumes import is_unnamed
 from manager.rules.releases import has_mark, is_past_watch, member_of, safe_release_of
 from manager.rules.update_order import starts_first
 from manager.state.store import View
@@ -39,4 +40,5 @@ def _keeps_data(member: ReleasedService, task: Task) -> bool:
     if member.action == Action.CREATE or member.plan is None or member.plan.method not in ("", Method.STOP_FIRST):
         return False
     mounts = task.spec.container.mounts
-    return member.plan.is_stateful or any(not item.read_only and item.type is not MountType.TMPFS for item in mounts)
+    writes = any(not item.read_only and item.type is not MountType.TMPFS for item in mounts)
+    return member.plan.is_stateful or writes or any(is_unnamed(claim.name) for claim in task.volumes)

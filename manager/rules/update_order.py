@@ -32,7 +32,6 @@ from manager.rules.release_contents import index_of
 from manager.rules.releases import has_mark, member_of, safe_release_of, services_of, unpacked
 from manager.rules.sidecars import is_sidecar, members_of, tasks_beside
 from manager.rules.tasks import replicas_of
-from manager.rules.unnamed import passes_to, unnamed_data_of
 from manager.rules.waits import is_irreplaceable
 from manager.state.store import Slot, View
 
@@ -147,11 +146,6 @@ def _one_writer(volume: str) -> Obstacle:
 
 def _own_state(view: View, service: Service) -> Iterator[Obstacle]:
     """Yield why a second task would lack the first one's data."""
-    for member in members_of(view, service):
-        for data in unnamed_data_of(view, member.id):
-            if data.volume.is_written and passes_to(data.volume, member.spec.task):
-                why = f"its next task needs the data in its unnamed volume at {data.volume.target}"
-                yield Obstacle(why, ORDER_KEY, is_stateful=True)
     settings = settings_of(service.spec)
     # A web server may use the port of a database for something else.
     ports = () if settings.routes else {*(settings.ready.ports or ()), *open_ports_of(view, service)}

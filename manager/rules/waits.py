@@ -15,7 +15,6 @@ from core.settings.routes import is_router
 from manager.rules.nodes import must_leave
 from manager.rules.sidecars import main_task_of
 from manager.rules.tasks import ended_by_itself, label_of, newest, was_placed
-from manager.rules.unnamed import silence_endured_for_data
 from manager.state.store import View
 
 
@@ -45,9 +44,7 @@ def runs_to_its_end(view: View, task: Task) -> bool:
 
 def silence_endured_by(view: View, task: Task) -> Silence:
     """Return the longest silence of its node for which the task waits."""
-    if is_irreplaceable(view, task):
-        return Silence.LONG
-    return silence_endured_for_data(view, main_task_of(view, task))
+    return Silence.LONG if is_irreplaceable(view, task) else Silence.SHORT
 
 
 def is_irreplaceable(view: View, task: Task) -> bool:

@@ -29,8 +29,8 @@ class Destination(NamedTuple):
     """The tasks that must claim their data on the chosen node. The first one is the reason for `node_id`."""
     next_node_id: str = ""
     """The node to which the data of a waiting task is moving."""
-    unnamed_target: str = ""
-    """Set if the reason for `node_id` is the unnamed volume at this path."""
+    is_for_cache: bool = False
+    """Whether the reason for `node_id` is an unnamed volume without a home."""
 
 
 class Storage(Protocol):

@@ -21,15 +21,16 @@ from core.model import (
     Volume,
     VolumeClaim,
 )
+from manager.rules.data import node_with_cache
 from manager.rules.encryption import changes_requirements
 from manager.rules.impairments import hang_of
 from manager.rules.last_servers import is_avoided
 from manager.rules.members import taken_nodes
+from manager.rules.mounts import may_have_volumes
 from manager.rules.nodes import is_usable, node_changed
 from manager.rules.pressure import may_be_node_fault
 from manager.rules.sidecars import tasks_beside
 from manager.rules.tasks import is_wanted, neighbours
-from manager.rules.unnamed import data_for
 from manager.scheduler.bound import BoundTasks, Destination, Storage
 from manager.scheduler.failures import Failures
 from manager.scheduler.filters import NO_SUITABLE_NODE, READY, explain, filters_for, objection_of
@@ -191,7 +192,8 @@ class Scheduler:
         elif task.status.state is TaskState.PENDING:
             container = task.spec.container
             is_special = container.mounts or container.run_options or _is_placed_alone(view, task)
-            if self._storage is not None and (is_special or tasks_beside(view, task) or data_for(view, task)):
+            has_unnamed = may_have_volumes(view, task) or node_with_cache(view, task)
+            if self._storage is not None and (is_special or has_unnamed or tasks_beside(view, task)):
                 self._bound.due.add(task.id)
             else:
                 self._queue.add(task)
@@ -456,11 +458,15 @@ class Scheduler:
             task = tx.task(task_id)
             if task is None or key_of(task) != batch.key or not _waits(task):
                 batch.discard(task_id)
-            elif task.spec.container.mounts and self._storage is not None and self._storage.concerns(tx, task):
+            elif self._has_bound_data(tx, task):
                 batch.discard(task_id)  # one of its volumes or paths got a home while it waited
                 self._bound.due.add(task_id)
             else:
                 yield task
+
+    def _has_bound_data(self, view: View, task: Task) -> bool:
+        has_mounts = bool(task.spec.container.mounts) or may_have_volumes(view, task)
+        return has_mounts and self._storage is not None and self._storage.concerns(view, task)
 
 
 def _is_placed_alone(view: View, task: Task) -> bool:

@@ -4,11 +4,12 @@ from collections.abc import Sequence
 
 from core.ids import IdSource
 from core.model import Node, Task
+from manager.rules.data import node_with_cache
+from manager.rules.nodes import hostname_of
 from manager.scheduler.bound import Destination
 from manager.state.store import Transaction, View
 from manager.storage.paths.advice import PathAccess, access_of
-from manager.storage.volumes import unnamed
-from manager.storage.volumes.placement import VolumePlacement
+from manager.storage.volumes.placement import WAITS, VolumePlacement
 
 _ON_DIFFERENT_NODES = (
     "the main task and its sidecars need one node, but their volumes are on different nodes: "
@@ -31,11 +32,11 @@ class DataPlacement:
     def concerns(self, view: View, task: Task) -> bool:
         if self._volumes.concerns(view, task) or self._paths_of(view, task) is not None:
             return True
-        return unnamed.destination(view, task) != Destination()
+        return bool(node_with_cache(view, task))
 
     def explain(self, view: View, destination: Destination, node: Node, objection: str) -> str:
-        if destination.unnamed_target:
-            return unnamed.wait_for(node, destination.unnamed_target, f"cannot take the task ({objection})")
+        if destination.is_for_cache:
+            return f"{WAITS}its unnamed volume is on {hostname_of(node)}, which cannot take the task ({objection})"
         return self._volumes.explain(view, destination.claimants[0], node, objection)
 
     def locate(self, tx: Transaction, tasks: Sequence[Task], node_id: str, now: int) -> Destination:
@@ -49,7 +50,8 @@ class DataPlacement:
         if chosen in homes:
             claimants.insert(0, claimants.pop(homes.index(chosen)))
         if chosen == Destination():
-            chosen = _joint([unnamed.destination(tx, task) for task in tasks])
+            cache = next(filter(None, (node_with_cache(tx, task) for task in tasks)), "")
+            chosen = Destination(cache, may_leave=bool(cache), is_for_cache=bool(cache))
         return chosen._replace(among=among, claimants=tuple(claimants))
 
     def _paths_of(self, view: View, task: Task) -> PathAccess | None:

@@ -40,6 +40,7 @@ from manager.releases.restarts import force_update_of
 from manager.releases.standing import Standing
 from manager.releases.switch.steps import can_switch, watch_end
 from manager.rules import members
+from manager.rules.bindings import can_bind
 from manager.rules.clients import is_switched, is_switching, listens, pool_move_of, tasks_with_pools
 from manager.rules.conditions import serving_tasks
 from manager.rules.images import last_fetch
@@ -136,7 +137,7 @@ class ServiceJudge:
         """Return when (ns) bytes last arrived of the service's images, or of the volumes of its tasks that wait."""
         view, service = self._view, self._service
         times = [last_fetch(view.tasks_of_service(service.id))]
-        if service.spec.task.container.mounts:
+        if can_bind(view, service) or service.spec.task.container.mounts:
             waiting = (slot.task for slot in self._status.slots if slot.task.status.state < TaskState.RUNNING)
             times += (last_wait_for_data(view, service, task, self._now) for task in waiting)
         return max(times)

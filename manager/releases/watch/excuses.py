@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 from core.model import Node, NodeState, Service, Silence, Task, TaskState
 from core.settings.routes import is_router
+from core.settings.unnamed_volumes import is_unnamed
 from manager.releases.watch.route_watch import RECOVERY, Excuses
 from manager.rules.conditions import serving_tasks
 from manager.rules.nodes import end_of_silence, is_silent
@@ -62,7 +63,8 @@ def _may_fail_all(view: View, task: Task) -> bool:
         # Once it is back, it reports the requests from the time when it was cut off.
         return node is not None and node.status.state is NodeState.READY and not is_silent(node)
     service = view.service(task.service_id)
-    if service is None or any(not mount.read_only for mount in task.spec.container.mounts):
+    writes = any(not mount.read_only for mount in task.spec.container.mounts)
+    if service is None or writes or any(is_unnamed(claim.name) for claim in task.volumes):
         return True  # a task with data may be a database's primary
     others = (other for other in serving_tasks(view, service) if other.node_id != task.node_id)
     return all(other.is_on_trial != task.is_on_trial for other in others)

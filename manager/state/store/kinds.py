@@ -41,6 +41,7 @@ from core.settings.routes import wildcard_of
 from core.settings.run_options import host_devices
 from core.settings.service import settings_of
 from core.settings.socket_mounts import normal_path
+from core.settings.unnamed_volumes import owner_of
 from manager.state.store.fast_replace import changed
 
 Kind = type[StoreObject]
@@ -233,7 +234,11 @@ _ALL: tuple[StoredKind[Any], ...] = (
         "volume",
         name=lambda volume: volume.spec.name,
         ignores_case=False,
-        indexes={"node": _nodes_of_volume, "service": lambda volume: (volume.service_name,)},
+        indexes={
+            "node": _nodes_of_volume,
+            "service": lambda volume: (volume.service_name,),
+            "unnamed": lambda volume: [owner.service_name] if (owner := owner_of(volume.spec.name)) else [],
+        },
         finds_prefixes=False,  # a mistyped name must not select another volume's data
         labels=lambda volume: volume.labels,
     ),

@@ -20,9 +20,10 @@ from core.model import (
     VolumeTransfer,
 )
 from core.model.volumes import LATEST, STANDBY
+from core.settings.unnamed_volumes import is_unnamed
 from core.settings.volumes import RESTIC, RSYNC, check_labels, check_name, is_name, parse_min_keep, settings_of
 from manager.rules import members
-from manager.rules.bindings import claimants, policy_of, present, users_of
+from manager.rules.bindings import claimants, policy_of, present, tasks_using, users_of
 from manager.rules.nodes import follows_orders, hostname_of, is_usable
 from manager.rules.tasks import is_dead, is_live
 from manager.rules.teams import team_of
@@ -140,7 +141,7 @@ def _adopt(tx: Transaction, request: _Request) -> None:
 
 
 def _adopt_on(tx: Transaction, node: Node, volume: Volume, copy_id: str, request: _Request) -> None:
-    origin = _origin(tx, node, volume, copy_id)
+    origin = _take_unnamed(tx, node, volume, copy_id) if is_unnamed(copy_id) else _origin(tx, node, volume, copy_id)
     _check_members_are_stopped(tx, volume)
     if origin:
         _check_can_be_set_aside(tx, volume, node)
@@ -152,6 +153,22 @@ def _adopt_on(tx: Transaction, node: Node, volume: Volume, copy_id: str, request
         )
     _check_home(tx, volume, request.command)
     tx.update(replace(homes.with_other_data(volume, node, request.now, has_data=True, origin=origin), left=None))
+
+
+def _take_unnamed(tx: Transaction, node: Node, volume: Volume, name: str) -> str:
+    """Delete the object of the unnamed volume `name`, whose data the node gives to `volume`. Return the name."""
+    source = transfers.idle(tx, _stored(tx, name))
+    if source.id == volume.id or team_of(tx, name) != team_of(tx, volume.spec.name):
+        raise InvalidArgument(f"volume {volume.spec.name} cannot take over {name}: choose another name in its stack")
+    if source.node_id != node.id or advice.obstacle_of(tx, source) not in ("", advice.DRAINED):
+        raise FailedPrecondition(f"{hostname_of(node)} does not have volume {name} ready: see `pyswarm volume ls`")
+    for task, _ in tasks_using(tx, name):
+        if not is_dead(task):
+            raise FailedPrecondition(
+                f"volume {name} is in use: first run `pyswarm service scale {task.service_name}=0`"
+            )
+    tx.delete(Volume, source.id)
+    return name
 
 
 def _origin(view: View, node: Node, volume: Volume, copy_id: str) -> str:

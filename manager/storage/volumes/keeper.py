@@ -31,16 +31,26 @@ from manager.rules.bindings import (
     tasks_using,
     users_of,
 )
-from manager.rules.mounts import mounted_by
+from manager.rules.data import reported_unnamed
+from manager.rules.mounts import volumes_of_slot
 from manager.rules.nodes import hostname_of, node_changed
 from manager.rules.releases import pending_backups, services_of
-from manager.rules.sidecars import main_task_of
+from manager.rules.sidecars import main_task_of, members_of
 from manager.rules.tasks import holds_slot, is_live, neighbours, spec_changed, successor
 from manager.rules.update_order import is_safe
 from manager.state.store import Event, EventKind, Transaction, View
 from manager.state.worklist import Timers, Worklist
 from manager.stops.gate import stop
-from manager.storage.volumes import backup_checks, homes, recovery, reported_partners, runs, standby_copies, transfers
+from manager.storage.volumes import (
+    backup_checks,
+    homes,
+    recovery,
+    reported_partners,
+    runs,
+    standby_copies,
+    transfers,
+    unnamed,
+)
 from manager.storage.volumes.orders import volumes_of_node
 from manager.storage.volumes.placement import claim_on, store_found, with_owner
 
@@ -68,7 +78,7 @@ class VolumeKeeper:
 
     def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
         for event in events:
-            if not isinstance(event.object, Task) or event.object.spec.container.mounts:
+            if not isinstance(event.object, Task) or _has_mounts(tx, event.object):
                 self._observe(tx, event, now)
         self._volumes.extend(self._timers.take_due(now))
         for _ in range(MAX_CHECKS):
@@ -86,7 +96,7 @@ class VolumeKeeper:
         return now
 
     def _check_all(self, view: View) -> None:
-        self._services.extend(service.id for service in view.services() if can_bind(service))
+        self._services.extend(service.id for service in view.services() if _has_volumes(view, service))
         self._volumes.extend(volume.id for volume in view.all(Volume))
 
     def _observe(self, tx: Transaction, event: Event, now: int) -> None:
@@ -101,13 +111,14 @@ class VolumeKeeper:
                 self._tasks.extend(task.id for task, _ in tasks_using(tx, item.spec.name) if is_live(task))
                 self._tasks.extend(task.id for task in claimants(tx, item) if is_live(task))
         elif isinstance(item, Service):
-            if spec_changed(event) and can_bind(item):
+            if spec_changed(event) and _has_volumes(tx, item):
                 self._services.add(item.id)
         elif isinstance(item, Release):
             self._release_changed(tx, item)
         elif isinstance(item, Node):
             if node_changed(event) or (isinstance(old, Node) and old.volumes is not item.volumes):
                 self._volumes.extend(volume.id for volume in volumes_of_node(tx, item.id))
+                self._services.extend(unnamed.services_without_home(tx, item))
         elif isinstance(item, Cluster) and isinstance(old, Cluster) and _defaults(old) != _defaults(item):
             self._check_all(tx)
         elif isinstance(item, Team):  # it may now use the cluster's backup target
@@ -120,7 +131,7 @@ class VolumeKeeper:
         services = list(services_of(view, release.stack).values())
         for backup in release.backups:
             services += users_of(view, backup.volume)
-        self._services.extend(service.id for service in services if can_bind(service))
+        self._services.extend(service.id for service in services if can_bind(view, service))
 
     def _task_changed(self, tx: Transaction, task: Task, old: Task | None, now: int) -> None:
         for claim in task.volumes:
@@ -130,21 +141,24 @@ class VolumeKeeper:
         service = tx.service(task.service_id)
         if service is not None and task.status.state is TaskState.ASSIGNED:
             self._volumes.extend(transfers.protect_writes_of(tx, service, task, now))
-        if old is None or service is None or not can_bind(service):
+        if old is None or service is None or not _has_volumes(tx, service):
             return
         if task.desired_state is TaskState.REMOVE is not old.desired_state and size_of(tx, service) == 1:
-            self._services.add(service.id)  # the last replica keeps the volume of its node
+            self._services.extend(member.id for member in members_of(tx, service))  # the last replica keeps its data
+        elif is_live(old) and not is_live(task) and not task.volumes and reported_unnamed(tx, service.id):
+            self._services.add(service.id)  # it has left no data, so earlier data may get a home
         elif not task.volumes and homes.may_have_written(task) and not homes.may_have_written(old):
             self._tasks.add(task.id)
 
     def _check_service(self, tx: Transaction, service_id: str) -> None:
-        """Copy the labels of the service's mounts to the volumes, and check the claims of its tasks."""
+        """Store the service's unnamed volumes, copy its mounts' labels to the volumes, and check its tasks' claims."""
         service = tx.service(service_id)
         if service is None:
             return
-        has_slots = any(mounted.is_per_slot for mounted in mounted_by(service, 1))
+        unnamed.give_homes(tx, service, self._ids)
+        has_slots = any(mounted.is_per_slot for mounted in volumes_of_slot(tx, service, 1))
         for slot in range(1, size_of(tx, service) + 1) if has_slots else (1,):
-            for mounted in mounted_by(service, slot):
+            for mounted in volumes_of_slot(tx, service, slot):
                 volume = tx.named(Volume, mounted.name)
                 labels = homes.mount_labels(tx, mounted.name) if volume is not None else None
                 if volume is None or labels is None or labels == volume.mount_labels:
@@ -251,6 +265,14 @@ class VolumeKeeper:
         if not any(map(holds_slot, neighbours(tx, task))):
             new = successor(service, task, self._ids, now)
             tx.create(replace(new, replaces=new.replaces or task.id) if is_safe(tx, service) else new)
+
+
+def _has_mounts(view: View, task: Task) -> bool:
+    return bool(task.spec.container.mounts or task.volumes or view.find(Node, "unnamed", task.service_id))
+
+
+def _has_volumes(view: View, service: Service) -> bool:
+    return can_bind(view, service) or bool(view.find(Node, "unnamed", service.id))
 
 
 def _release_waits_for(view: View, volume: Volume) -> bool:

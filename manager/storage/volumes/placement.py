@@ -7,7 +7,7 @@ from core.model import Node, Service, StatusCode, Task, TransferStep, Volume, Vo
 from core.settings.volumes import GROUP
 from manager.allocator.hostnames import name_of
 from manager.rules.bindings import Binding, bindings_of, claimants, must_be_replaced
-from manager.rules.mounts import has_named_volumes
+from manager.rules.mounts import may_have_volumes
 from manager.rules.nodes import hostname_of
 from manager.rules.tasks import is_dead, is_live
 from manager.rules.teams import team_of
@@ -25,7 +25,7 @@ class VolumePlacement:
         self._ids = ids
 
     def concerns(self, view: View, task: Task) -> bool:
-        return has_named_volumes(task.spec) and bool(_bindings(view, task))
+        return may_have_volumes(view, task) and bool(_bindings(view, task))
 
     def destination(self, tx: Transaction, task: Task, now: int) -> Destination:
         service = tx.service(task.service_id)

@@ -39,7 +39,7 @@ from manager.rules.bindings import (
     size_of,
     users_of,
 )
-from manager.rules.mounts import Mounted, has_named_volumes, mounted_by
+from manager.rules.mounts import Mounted, has_named_volumes, mounted_by, volumes_of_slot
 from manager.rules.nodes import hostname_of, is_silent, name_of_node
 from manager.rules.tasks import is_live
 from manager.state.store import View
@@ -201,7 +201,7 @@ def of_service(view: View, service: Service, now: int) -> list[str]:
 
 
 def of_tasks(view: View, service: Service, live: Iterable[Task], now: int) -> list[Problem]:
-    if not has_named_volumes(service.spec.task):
+    if not (has_named_volumes(service.spec.task) or can_bind(view, service)):
         return []
     found: dict[str, Problem] = {}
     for task in sorted(live, key=lambda task: (task.slot, task.id)):
@@ -224,7 +224,7 @@ def _of_task(view: View, task: Task, now: int) -> Iterator[Problem]:
     if not is_assigned and task.status.code == StatusCode.WAITS_FOR_DATA:
         yield Problem(task.status.err.removeprefix(WAITS), label)
     claimed = {claim.name for claim in task.volumes}
-    for mounted in mounted_by(service, task.slot or 1, task.spec):
+    for mounted in volumes_of_slot(view, service, task.slot or 1, task.spec):
         volume = view.named(Volume, mounted.name)
         if node is not None and is_assigned and _has_other_options(node, mounted):
             yield Problem(_on_options(mounted, [node]))
@@ -322,7 +322,7 @@ def _as_service(view: View, spec: ServiceSpec) -> Service:
 def of_spec(view: View, spec: ServiceSpec) -> list[str]:
     """Return warnings about the volumes of a service that is created or updated."""
     service = _as_service(view, spec)
-    if not has_named_volumes(spec.task):
+    if not (has_named_volumes(spec.task) or can_bind(view, service)):
         return []
     found = [text for mounted in mounted_by(service, 1) for text in _of_mount(view, service, mounted)]
     found += _on_separate_copies(view, service)
@@ -400,7 +400,7 @@ def _of_mount(view: View, service: Service, mounted: Mounted) -> Iterator[str]:
         return
     if volume is None and (settings.backup or settings.standby):
         yield f"volume {name} gets no backups and no standby copy, because it is not bound to one node"
-    if can_bind(service) and policy_of(view, labels) is not Policy.ANY:
+    if can_bind(view, service) and policy_of(view, labels) is not Policy.ANY:
         yield from _why_unbound(view, service, mounted)
 
 
@@ -412,7 +412,7 @@ def _effective_labels(mounted: Mounted, volume: Volume | None) -> Mapping[str, s
 def _is_bound(view: View, service: Service, mounted: Mounted) -> bool:
     if mounted.is_per_slot:
         slot = 1
-    elif can_bind(service):
+    elif can_bind(view, service):
         slot = max(size_of(view, service), 1)  # the last slot
     else:
         return False
@@ -436,7 +436,7 @@ def plan_of(view: View, spec: ServiceSpec) -> list[str]:
     """Describe where the bound volumes of a service with this spec are."""
     service = _as_service(view, spec)
     by_name: dict[str, str] = {}
-    if can_bind(service):
+    if can_bind(view, service):
         last_slot = min(size_of(view, service), _MOST)
         for slot in range(1, last_slot + 1):
             for binding in bindings_of(view, service, slot):
@@ -473,7 +473,7 @@ def objections_to(view: View, service: Service, task: Task, node_id: str) -> tup
     """Return why its volumes keep a task from the node. A task without a slot stands for the service's next task."""
     size = size_of(view, service)
     slot = task.slot or (size + 1 if has_slot_volumes(view, service) else max(size, 1))
-    bindings = bindings_of(view, service, slot, task.spec) if can_bind(service) else []
+    bindings = bindings_of(view, service, slot, task.spec) if can_bind(view, service) else []
     volumes = (binding.volume for binding in bindings if binding.volume is not None and binding.policy.waits)
     elsewhere = [volume for volume in volumes if volume.has_data and volume.node_id not in ("", node_id)]
     reasons = tuple(f"volume {volume.spec.name} is on {volume.hostname}" for volume in elsewhere)

@@ -11,6 +11,7 @@ from core.settings.canary import MAX_CANARY_REPLICAS
 from core.settings.routes import route_fields
 from core.settings.service import settings_of
 from core.settings.sidecars import SIDECAR_OF
+from core.settings.unnamed_volumes import is_unnamed
 from core.settings.volumes import PLACEMENT, Policy
 from manager.rules.bindings import bindings_of, can_bind, own_slots
 from manager.rules.tasks import replicas_of
@@ -84,10 +85,10 @@ def _obstacle_to_targets(spec: ServiceSpec, settings: Autoscale) -> str:
 def _bound_volume(view: View, spec: ServiceSpec, settings: Autoscale, stored: Service | None) -> str:
     """Check the service at its minimum, where a volume may have one writer only."""
     service = replace(stored or Service(), spec=replace(spec, replicas=settings.minimum))
-    if not can_bind(service):
+    if not can_bind(view, service):
         return ""
     bindings = (binding for slot in {1, *own_slots(view, service)} for binding in bindings_of(view, service, slot))
-    tied = (binding.mounted for binding in bindings if binding.is_owner)
+    tied = (binding.mounted for binding in bindings if binding.is_owner and not is_unnamed(binding.mounted.name))
     if name := min((mounted.name for mounted in tied if mounted.is_per_slot or settings.minimum <= 1), default=""):
         return (
             f"its volume {name} is tied to a node: mount it read-only, or give it the label {PLACEMENT}={Policy.ANY} "

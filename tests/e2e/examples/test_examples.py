@@ -144,7 +144,6 @@ async def test_votes_are_counted_and_posts_are_served_before_and_after_a_node_is
     for browser.node.host in remaining:
         assert POST in await browser.get(path)
 
-    # This replica first waits for the node that has its unnamed volume.
     wait_for("WordPress has been replaced", ignoring_errors(lambda: has_moved("blog_wordpress", 2)), timeout=180)
     for browser.node.host in remaining * 2:
         assert POST in await browser.get(path)

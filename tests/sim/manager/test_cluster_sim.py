@@ -126,5 +126,5 @@ if len(seeds()) >= SEEDS_FOR_ALL_ACTIONS:
         found = outcomes(VolumeSimulation, DEFAULT_VOLUME_SEEDS)
         print(found)
         assert {"moved", "moved by a drain", "restored", "promoted", "left behind"} <= found
-        assert {"backed up by a cron schedule", "copied with a partner"} <= found
+        assert {"backed up by a cron schedule", "copied with a partner", "unnamed volume got a home"} <= found
         assert all(any(outcome.endswith(f" at {step.name}") for outcome in found) for step in TransferStep)

@@ -12,6 +12,7 @@ from core.model import (
     MountType,
     NodeVolumes,
     Task,
+    UnnamedVolume,
     VolumeClaim,
     VolumeHome,
     VolumeJob,
@@ -19,6 +20,7 @@ from core.model import (
     VolumeJobStatus,
     VolumeOrders,
 )
+from core.settings.unnamed_volumes import is_unnamed, unnamed_name
 from tests.support.cluster_sim import volume_jobs
 from tests.support.cluster_sim.disk import Disk, Folder
 from worker.volumes import rules
@@ -44,7 +46,11 @@ class _Job:
 def names_of(task: Task) -> list[str]:
     """Return the names of the task's volumes."""
     mounts = (mount for mount in task.spec.container.mounts if mount.type is MountType.VOLUME)
-    return [mount.source.replace("{{.Task.Slot}}", str(task.slot)) for mount in mounts]
+    return [
+        mount.source.replace("{{.Task.Slot}}", str(task.slot))
+        or unnamed_name(task.service_name, task.slot, mount.target)
+        for mount in mounts
+    ]
 
 
 class VolumeAgent:
@@ -55,6 +61,8 @@ class VolumeAgent:
         self.holds: Counter[str] = Counter()
         self.orders: VolumeOrders | None = None
         """None after a power cut, until the leader has sent orders."""
+        self._unnamed: dict[str, UnnamedVolume] = {}
+        """The unnamed volumes that tasks have written here."""
         self._jobs: dict[str, _Job] = {}
         self._problems: dict[str, LocalVolume] = {}
         self._reported: NodeVolumes | None = None
@@ -100,6 +108,11 @@ class VolumeAgent:
                 self.check_soon()
         return True
 
+    def has_written(self, task: Task, name: str, target: str) -> None:
+        if is_unnamed(name):
+            self._unnamed[name] = UnnamedVolume(task.service_id, task.service_name, task.slot, target, is_written=True)
+            self.check_soon()
+
     def _is_in_place(self, claim: VolumeClaim) -> bool:
         home, marker = self.home(claim.name), Marker.of(claim)
         if self.orders is not None and not (home and home.is_home and Marker.of(home) == marker):
@@ -133,9 +146,13 @@ class VolumeAgent:
         for job in self.orders.jobs:
             if job.id not in self._jobs and not (job.name in installing and job.kind in _FILLING):
                 self._start(job)
-        volumes = self.disk.listed_volumes() | self._problems
+        listed = self.disk.listed_volumes()
+        homeless = {name for name, local in listed.items() if is_unnamed(name) and not local.volume_id}
+        unnamed = tuple(self._unnamed[name] for name in sorted(homeless) if self.disk.volumes[name].rows)
+        volumes = {name: local for name, local in listed.items() if name not in homeless} | self._problems
         statuses = tuple(item.status for item in self._jobs.values())
         report = NodeVolumes(tuple(volumes[name] for name in sorted(volumes)), self.disk.listed_copies(), statuses)
+        report = replace(report, unnamed=unnamed)
         if report != self._reported:
             self._reported = report
             self.agent.report_volumes(report, self._session)

@@ -1,5 +1,5 @@
-"""The rules for volumes: one home, one writer, no acknowledged row is lost, and a backup counts only if
-it can be read without the home.
+"""The rules for volumes: one home for all replicas, one writer, no task starts empty while its data exists, also in an
+unnamed volume, no acknowledged row is lost, and a backup counts only if it can be read without the home.
 
 A container writes and acknowledges a row when it starts, when it stops, and after each copy of its volume.
 """
@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from core.clock import SECOND
 from core.model import Availability, BackupTarget, Node, Task, TaskState, TransferStep, Volume, VolumeJob, VolumeJobKind
+from core.settings.unnamed_volumes import is_unnamed
 from core.settings.volumes import MOVE_ON_DRAIN, BackupState, Policy, settings_of
 from manager.rules.bindings import claimants, policy_of
 from manager.rules.tasks import is_live
@@ -116,6 +117,10 @@ class VolumeRules:
     def _check_claims(self, task: Task) -> None:
         for name in set(names_of(task)) - {SOMETIMES_BOUND, *(claim.name for claim in task.volumes)}:
             volume = self._store.named(Volume, name)
+            if volume is None and is_unnamed(name):
+                assert not self._has_known_data(task), f"{task.id} gets no home for {name}, whose data a node reports"
+                self._away[task.id] = task.node_id
+                continue
             is_shared = volume is not None and any(map(is_live, claimants(self._store, volume)))
             may_run_away = is_shared and policy_of(self._store, volume.labels) is Policy.PREFER
             assert may_run_away, f"{task.id} was assigned without a claim on {name}"
@@ -125,11 +130,21 @@ class VolumeRules:
             )
             self._away[task.id] = task.node_id
 
+    def _has_known_data(self, task: Task) -> bool:
+        """Return whether a node reports data of the task's slot, and the slot has no other task that may have newer."""
+        others = (other for other in self._store.tasks_of_slot(task.service_id, task.slot) if other.id != task.id)
+        reported = (item for node in self._store.nodes() if node.volumes for item in node.volumes.unnamed)
+        is_reported = any((item.service_id, item.slot) == (task.service_id, task.slot) for item in reported)
+        return is_reported and not any(map(is_live, others))
+
     def _begin_generation(self, volume: Volume, old: Volume) -> None:
         name, transfer = volume.spec.name, volume.transfer
         has_arrived = transfer is not None and transfer.step is TransferStep.DONE and transfer != old.transfer
         has_arrived = has_arrived and transfer.to_node == volume.node_id  # `prefer` may leave it in the same entry
-        if self._world.cluster.writer is Writer.USERS:
+        if is_unnamed(name) and not old.id and self._world.cluster.writer is not Writer.USERS:
+            self.outcomes["unnamed volume got a home"] += 1
+            self._latest[name] = _History(set(self._rows_on(volume.node_id, name)))
+        elif self._world.cluster.writer is Writer.USERS:
             self.reset(name)
         elif has_arrived and transfer.is_move:
             self.outcomes["moved by a drain" if transfer.attempt else "moved"] += 1
@@ -140,6 +155,10 @@ class VolumeRules:
             self.outcomes["left behind"] += 1
             self.reset(name)
         self._histories[Marker(volume.id, volume.generation)] = self._latest.setdefault(name, _History())
+
+    def _rows_on(self, node_id: str, name: str) -> set[int]:
+        folder = self._world.agents[node_id].volumes.disk.volumes.get(name)
+        return folder.rows if folder is not None else set()
 
     def _may_leave(self, volume: Volume, old: Volume) -> bool:
         """A rollback can change the policy in the same entry, before or after the volume has left its data."""
@@ -159,6 +178,7 @@ class VolumeRules:
                 continue
             row = next(self._serial)
             node.disk.volumes[name].rows.add(row)
+            node.has_written(task, name, mount.target)
             self._acknowledged[row] = name
             if history := self._history_of(task, name):
                 history.rows.add(row)

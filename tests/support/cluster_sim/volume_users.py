@@ -45,6 +45,7 @@ SERVICES = {
     "slots": (4, ("slot-{{.Task.Slot}}",)),
     "app": (3, ("files",)),
     "worker": (1, ("files",)),
+    "blog": (1, ("",)),
     "proxy": (3, (SOMETIMES_BOUND,)),
     "reader": (2, (SOMETIMES_BOUND,)),
     "stateless": (4, ()),
@@ -53,7 +54,7 @@ SERVICES = {
 volume read-only."""
 _TARGETS = {"offsite": "/backups", "local": LOCAL_FOLDER}
 _ADVICE = re.compile(
-    r"`pyswarm volume (forget|adopt|move|restore) ([\w-]+)"
+    r"`pyswarm volume (forget|adopt|move|restore) ([\w.-]+)"
     r"(?: --to ([\w-]+)| --from (\w+)| --node ([\w-]+) --copy ([\w-]+))?"
 )
 
@@ -149,6 +150,8 @@ class VolumeUsers(Users):
 
     def _settings(self, name: str) -> dict[str, str]:
         rng = self._rng
+        if not name:
+            return {}
         if name == SOMETIMES_BOUND:
             return {PLACEMENT: rng.choice(list(Policy)).value, SHARING: rng.choice(list(Sharing)).value}
         return {PLACEMENT: rng.choice(self._policies).value} if rng.random() < 0.7 else {}

@@ -6,7 +6,7 @@ import pytest
 
 from core.clock import SECOND
 from core.errors import FailedPrecondition
-from core.model import BackupSnapshot, BackupTarget, NodeState, TaskState, VolumeAction, VolumeJobKind
+from core.model import BackupSnapshot, BackupTarget, NodeState, TaskState, UnnamedVolume, VolumeAction, VolumeJobKind
 from core.settings.labels import STACK
 from core.settings.releases import Cause, State
 from manager.hazards.judge import hazards_of
@@ -161,6 +161,23 @@ def test_only_the_volumes_of_a_database_are_backed_up_before_its_new_image(image
         cluster.wait(1)
     submit(cluster, request_for(is_rollback=True))
     assert newest_release(cluster.store, "shop").backups == ()
+
+
+def test_unnamed_volume_of_a_database_is_backed_up_before_its_new_image():
+    def deploy(image):
+        submit(cluster, request_for(replace(server("db", image), labels={STACK: "shop"})))
+        for _ in range(5):
+            cluster.wait(10)
+            cluster.follow()
+
+    cluster = VolumeCluster()
+    cluster.add_target()
+    cluster.set_cluster(spec=replace(cluster.store.cluster.spec, backup=YEARLY))
+    deploy("postgres:17")
+    task = cluster.only_task(cluster.store.service_by_name("db"))
+    cluster.report_volumes(task.node_id, unnamed=(UnnamedVolume(task.service_id, "db", 1, "/pg", is_written=True),))
+    deploy("postgres:18")
+    assert [backup.volume for backup in newest_release(cluster.store, "shop").backups] == ["db.1.pg.unnamed"]
 
 
 def test_label_counts_in_the_release_that_adds_it():

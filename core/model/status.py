@@ -46,7 +46,7 @@ LINK_FAULTS = (ReportCode.LARGE_PACKETS, ReportCode.DATA_PATH)
 """Without ids, these reports show that the fault is the node's own, not that of a partner."""
 MTU_REMEDY = (
     "find the path's MTU with `tracepath`, and repair the link or the firewall that drops them; or create the "
-    "networks, also `ingress`, with the option com.docker.network.driver.mtu at 70 below the path's MTU"
+    "networks, also `ingress`, with the option com.docker.network.driver.mtu at 150 below the path's MTU"
 )
 
 

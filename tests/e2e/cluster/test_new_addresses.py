@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.lab.cluster import Cluster, fetch, ignoring_errors, new_hosts
+from tests.support.lab.cluster import PLAIN_NETWORKS, Cluster, fetch, ignoring_errors, new_hosts
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(600)]
@@ -88,7 +88,7 @@ def test_node_follows_its_data_path_address() -> None:
         m1, w1 = hosts.hosts
         m1.run("ip", "route", "add", "198.51.100.0/24", "via", w1.address)
         run_on_w1("ip link add data type veth; ip link set data up; ip addr add 198.51.100.1/32 dev data")
-        hosts.form(hosts=[m1])
+        hosts.form(PLAIN_NETWORKS, hosts=[m1])
         hosts.start_daemons("w1")
         hosts.join("w1", "worker", DataPathAddr="198.51.100.1")
         hosts.serve("web", 2, PORT)

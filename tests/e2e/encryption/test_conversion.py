@@ -98,6 +98,7 @@ def test_conversion_survives_lost_nodes_and_a_restart(cluster: Cluster, servers)
     check_that_the_returning_node_is_converted(cluster)
     check_that_segments_fit_into_the_tunnel(cluster, servers)
     restart_a_daemon_and_delete_its_tunnel(cluster, servers)
+    assert not [item for item in cluster.api("m1").get("/pyswarm/findings") if item["Code"] == "mtu"]
 
 
 def convert_while_the_leader_is_lost_and_a_node_is_down(cluster: Cluster, servers) -> None:

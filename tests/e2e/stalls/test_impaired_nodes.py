@@ -179,8 +179,8 @@ def test_remedy_helps_if_all_links_lose_large_packets(nodes: Cluster, receiver: 
         wait_for_message(receiver, "large packets are lost between all nodes")
         assert len(findings(shop, "mtu")) == 1
         nodes.pyswarm("m1", "network", "rm", "ingress", input=b"y\n")
-        nodes.pyswarm("m1", "network", "create", "--ingress", "--opt", f"{MTU}=1330", "ingress")
-        shop.deploy(services("1"), networks={"default": {"driver_opts": {MTU: "1330"}}})
+        nodes.pyswarm("m1", "network", "create", "--ingress", "--opt", f"{MTU}=1250", "ingress")
+        shop.deploy(services("1"), networks={"default": {"driver_opts": {MTU: "1250"}}})
         wait_for_pages(shop, "1 m1", "1 w1", "1 w2")
         wait_for("the all-clear comes", lambda: len(receiver.messages) == 2, 120)
         assert not findings(shop, "mtu")

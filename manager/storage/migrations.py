@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from core.model import DependencyCondition, Service, Task, TaskState, Volume
+from core.model import DependencyCondition, HostPath, Service, Task, TaskState, Volume
 from core.settings.labels import STACK
 from core.settings.one_offs import ONE_OFF
 from manager.finding import Code, Finding, Severity
@@ -17,15 +17,25 @@ from manager.state.store import View
 
 
 def replaced_volumes(view: View, service: Service) -> tuple[str, ...]:
-    """Return the names of the volumes that got other data after a one-shot service had completed."""
+    """Return the names of the volumes and folders that got other data after a one-shot service had completed."""
     if ONE_OFF in service.spec.labels or service.cron is not None or is_sidecar(service) or is_stopped(view, service):
         return ()
     tasks = list(view.tasks_of_service(service.id))
     if any(map(is_live, tasks)) or not has_completed(view, service):
         return ()
     ended_at = max((_end_of(task) for task in tasks if task.status.state is TaskState.COMPLETE), default=0)
-    volumes = [volume for user in _data_users(view, service) for volume in _volumes_of(view, user)] if ended_at else []
-    return tuple(sorted({item.spec.name for item in volumes if max(item.restored_at, item.replaced_at) >= ended_at}))
+    users = _data_users(view, service) if ended_at else []
+    return tuple(sorted({name for user in users for name, at in _replacements(view, user) if at >= ended_at}))
+
+
+def _replacements(view: View, service: Service) -> Iterator[tuple[str, int]]:
+    """Yield the names of the service's volumes and adopted folders, each with when (ns) it last got other data."""
+    for volume in _volumes_of(view, service):
+        yield volume.spec.name, max(volume.restored_at, volume.replaced_at)
+    for mount in data_mounts(view, service):
+        path = view.named(HostPath, mount.name)
+        if path is not None and path.spec.node:  # an adoption creates the object anew
+            yield mount.name, path.meta.created_at
 
 
 def _end_of(task: Task) -> int:

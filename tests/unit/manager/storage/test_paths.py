@@ -31,6 +31,7 @@ from manager.server.recovery import with_first_node
 from manager.state.backup import read_copy, write_copy
 from manager.state.store import Commit
 from manager.storage.feed import concerned_nodes
+from manager.storage.migrations import replaced_volumes
 from manager.storage.paths import advice, commands
 from manager.transactions.nodes import remove_node
 from manager.validation import validate_service_spec
@@ -231,6 +232,14 @@ def test_task_stays_on_its_home_while_that_is_down(hosts: Hosts, db: Service) ->
     assert f"{DATA} is on b, which is down" in hosts.explain(db)
     hosts.adopt("c")
     assert hosts.places(db) == "c"
+
+
+def test_migration_is_due_again_after_the_adoption_of_its_folder(hosts: Hosts, db: Service) -> None:
+    migrate = hosts.deploy(mounting(DATA, name="migrate", mode=ServiceMode.REPLICATED_JOB))
+    hosts.power_off("b")
+    assert replaced_volumes(hosts.store, hosts.service(migrate.id)) == ()
+    hosts.adopt("c")
+    assert replaced_volumes(hosts.store, hosts.service(migrate.id)) == (DATA,)
 
 
 def test_metric_says_whether_the_home_is_up(hosts: Hosts, db: Service) -> None:

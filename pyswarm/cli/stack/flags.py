@@ -22,7 +22,7 @@ from pyswarm.client.compose.names import service_name
 from pyswarm.client.compose.repeats import once_each
 from pyswarm.client.compose.unsupported import check
 from pyswarm.client.connection import ApiPath, Client
-from pyswarm.client.deployment.last_inputs import FileChoice, with_last_inputs
+from pyswarm.client.deployment.last_inputs import FileChoice, check_same_inputs, with_last_inputs
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.overwrites import release_with_inputs
 from pyswarm.client.deployment.releases import releases_read
@@ -126,7 +126,7 @@ def read_stack(
     """
     named = FileChoice(_paths(given), given["profiles"], given["env_files"], given["project_directory"] or "")
     last = None
-    if client is not None and not named.paths:
+    if client is not None:
         last = release_with_inputs(client.ask(releases_read(name)))
     chosen = with_last_inputs(named, last, os.environ, stored or {}) if last else named
     standard_input = read_piped(given) if piped is None else piped
@@ -144,6 +144,8 @@ def read_stack(
         stored=stored,
         shows_values=bool(given.get("show_values")),
     )
+    if last:
+        check_same_inputs(chosen, stack.inputs, last, os.environ)
     if last and chosen != named:
         print_text(f"note: following release {last['Number']}: {inputs_text(stack.inputs)}", err=True)
     _print_warnings(stack, checks_values=interpolate)  # a variable could stand for any value

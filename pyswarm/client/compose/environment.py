@@ -2,11 +2,12 @@
 
 import os
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from core.errors import InvalidArgument
 from pyswarm.client.compose.document import Place, StackError, Table
 from pyswarm.client.compose.dotenv import Assignment, MalformedLine, assignments
+from pyswarm.client.compose.interpolation import Use
 from pyswarm.client.compose.project import Source, read_file
 from pyswarm.client.compose.readings import Difference, Readings
 from pyswarm.client.compose.section import Section
@@ -34,6 +35,8 @@ class Resolver:
     escape: bool
     """Whether to write the dollar signs in the files as `$$`."""
     stored: StoredVariables | None = None
+    empty: list[Use] = field(default_factory=list)
+    """Collects the names under `environment` without a value, and the empty values of env files."""
 
     def resolve(self, service: Section) -> None:
         """Replace `env_file` and `label_file` by their contents. Raises StackError."""
@@ -46,6 +49,7 @@ class Resolver:
         if "env_file" not in service and "environment" not in service:
             return
         own = service.section("environment").table.without()
+        stated = {name for name, value in own.items() if value is not None}
         for name, value in own.items():
             if value is None:
                 own[name] = self.sources[own.places[name].file].variables.get(name)
@@ -64,6 +68,9 @@ class Resolver:
                 value = self.sources[listed.file].readings.choose(result[name], value, place, key, _PRECEDENCE)
             result.put(name, value, place)
         service.table.put("environment", result, result.place)
+        for name, value in result.items():
+            if not value and name not in stated:
+                self.empty.append(Use(result.places[name], f"{service.path}.environment.{name}", name, ""))
 
     def _env_file(
         self, file: Section, source: Source, variables: Mapping[str, str], earlier: Mapping[str, str]

@@ -78,6 +78,8 @@ class Interpolation:
         self._docker = Substitution(variables, like_docker=True)
         self._compose = Substitution({PROJECT_NAME: project_name, **variables} if project_name else variables)
         self.missing: list[Use] = []
+        self.empty: list[Use] = []
+        """Like `missing`, and also the variables that are set to an empty text."""
         self.found: list[Use] = []
 
     def apply(self, value: Any, place: Place, path: str = "") -> Any:
@@ -116,6 +118,7 @@ class Interpolation:
                 if other.apply(text) != result:
                     self._readings.warn(place, path, _NO_PROJECT_NAME if PROJECT_NAME in text else _DEFAULTS)
         self.missing += (Use(place, path, name, result) for name in own.missing)
+        self.empty += (Use(place, path, name, result) for name in own.empty)
         self.found += (Use(place, path, name, value) for name, value in own.found.items())
         return result
 
@@ -129,12 +132,15 @@ class Substitution:
         self._count = self._length = 0
         self.missing: list[str] = []
         """The variables in the last text that are not set and have no default."""
+        self.empty: list[str] = []
+        """The variables in the last text that are empty or not set, and have no default."""
         self.found: dict[str, str] = {}
         """The variables in the last text that are set."""
 
     def apply(self, text: str) -> str:
         """Raises VariableError."""
         self.missing = []
+        self.empty = []
         self.found = {}
         return self._read(text, 0, 0, used=True, in_braces=False)[0]
 
@@ -180,6 +186,8 @@ class Substitution:
                 raise MalformedVariable
             if value is None and used:
                 self.missing.append(name[0])
+            if not value and used:
+                self.empty.append(name[0])
             return value or "", position + braced
         needs_word = _needs_word(operator[0], value)
         if self._like_docker:

@@ -55,7 +55,9 @@ class Stack:
     hidden: Sequence[Use] = field(default=(), repr=False)
     """The values that no error may show. See `hiding`."""
     unset: Sequence[Use] = field(default=(), repr=False)
-    """The uses of variables that are not set and have no default."""
+    """The uses of variables that are empty or not set, and have no default."""
+    empty_entries: Sequence[Use] = field(default=(), repr=False)
+    """The services' variables that are empty, unless `environment` gives them a text."""
 
     @cached_property
     def sidecars(self) -> Mapping[str, Attached]:
@@ -111,7 +113,7 @@ def load(
         deployed_as=name,
         stored=stored or {},
         hidden=hidden,
-        unset=reader.missing,
+        unset=reader.empty,
         **{section: dict(content.get(section, {})) for section in SECTIONS},
     )
     resolver = Resolver(
@@ -119,6 +121,7 @@ def load(
     )
     with hiding(hidden):
         _settle(stack, resolver, defined, warnings)
+    stack.empty_entries = resolver.empty
     warnings += _unset_variables(reader.missing, is_stored=bool(stored))
     stack.warnings = list(dict.fromkeys(warnings))
     return stack

@@ -63,6 +63,8 @@ class Reader:
         """By the file's name in messages."""
         self.missing: list[Use] = []
         """The uses of variables that are not set and have no default."""
+        self.empty: list[Use] = []
+        """Those, and the uses of empty variables without a default."""
 
     def read(self, project: Project, is_main: bool = True) -> Table:
         """Return the merged contents of the project's files, in their long forms. Raises InvalidArgument."""
@@ -116,6 +118,7 @@ class Reader:
         interpolation = Interpolation(source.variables, source.readings, self._project_name)
         content = interpolation.apply(document.content, document.content.place)
         self.missing += interpolation.missing
+        self.empty += interpolation.empty
         if self._stored is not None:
             self._stored.note_uses(interpolation.found)
         return Document(content, document.cleared)

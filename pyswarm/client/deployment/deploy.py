@@ -50,7 +50,7 @@ class Prepared(NamedTuple):
 def prepare_deployment(client: Client, desired: DesiredStack, options: DeployOptions, reporter: Reporter) -> Prepared:
     """Build and store what the services need, and warn of the deployment's effects. Change no service."""
     deployed = across_restarts(lambda: services_by_name(client, desired.name), NOTHING_CHANGED, reporter.warn)
-    check_unset_variables(desired, deployed)
+    across_restarts(lambda: check_unset_variables(client, desired, deployed), NOTHING_CHANGED, reporter.warn)
     across_restarts(lambda: check_data(client, desired, options, reporter), NOTHING_CHANGED, reporter.warn)
     before, headers, hints = across_managers(
         client, lambda: _store(client, desired, options, reporter), NOTHING_CHANGED, reporter.warn

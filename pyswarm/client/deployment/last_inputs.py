@@ -55,6 +55,19 @@ def with_last_inputs(
     return chosen
 
 
+def check_same_inputs(
+    given: FileChoice, inputs: api.ReleaseInputs, release: api.Release, environment: Mapping[str, str]
+) -> None:
+    """Raise InvalidArgument if the folder's contents, and not the user, have chosen other inputs than the release's."""
+    last = release["Inputs"]
+    if not inputs["NamedFiles"] and len(inputs["Files"]) != len(last["Files"]):
+        before, after = ", ".join(last["Files"]), ", ".join(inputs["Files"])
+        raise _refusal(release, f"has read {before}, but this project has {after}")
+    chooses_variables = named_env_files(given.env_files, environment) or is_dot_env_disabled(environment)
+    if last["EnvFiles"] not in ([], [".env"]) and not (chooses_variables or inputs["StoredVariables"]):
+        raise _refusal(release, f"has read {', '.join(last['EnvFiles'])}, which this command does not name")
+
+
 def _project_folder(files: Sequence[str]) -> Path:
     """Return the working directory if it has the first file, else the folder of the closest compose.yaml."""
     if files and not os.path.exists(files[0]):

@@ -52,7 +52,7 @@ def plan_stack(
 ) -> list[str]:
     """Return lines with the changes that `deploy_stack` would make with the same arguments. Change nothing."""
     existing = services_by_name(client, desired.name)
-    check_unset_variables(desired, existing)
+    check_unset_variables(client, desired, existing)
     check_data(client, desired, options, reporter)
     warn_of_overwrites(client, desired, existing, reporter)
     builds = StackBuilds(client, desired, options, reporter)

@@ -1,4 +1,4 @@
-"""Refuses a deployment in which an unset variable would empty a deployed value, or a part of one."""
+"""Refuses a deployment in which an unset or empty variable would empty a deployed value, or a part of one."""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -6,10 +6,13 @@ from collections.abc import Iterator, Mapping
 from pyswarm.client.compose.document import Items, Place, StackError, Table
 from pyswarm.client.compose.interpolation import Use
 from pyswarm.client.compose.load import Stack
-from pyswarm.client.compose.names import service_name
+from pyswarm.client.compose.names import object_name, service_name
+from pyswarm.client.compose.section import Section
+from pyswarm.client.connection import Client
 from pyswarm.client.deployment.desired import DesiredStack
+from pyswarm.client.deployment.side_effects import compare
 from pyswarm.common import api
-from pyswarm.common.spec_changes import changes
+from pyswarm.common.spec_changes import changes, versions
 
 _CONTAINER = "TaskTemplate.ContainerSpec"
 _FIELDS = {
@@ -29,34 +32,59 @@ _FIELDS = {
 _PATH = re.compile(rf"services\.[^.]+\.(?P<key>{'|'.join(map(re.escape, _FIELDS))})(?:\.(?P<entry>.+)|\[.+)?")
 
 
-def check_unset_variables(desired: DesiredStack, existing: Mapping[str, api.Service]) -> None:
-    """Raise StackError if a value with an unset variable would replace another one. `existing` is by name."""
-    keys = {service_name(desired.name, key): key for key in desired.source.services}
+def check_unset_variables(client: Client, desired: DesiredStack, existing: Mapping[str, api.Service]) -> None:
+    """Raise StackError if a value with an empty variable would replace another one. `existing` is by name."""
+    stack = desired.source
+    keys = {service_name(desired.name, key): key for key in stack.services}
     for spec in desired.services:
         name = spec["Name"]
-        uses = _unset_in(desired.source, keys[name])
+        uses = list(_empty_in(stack, keys[name]))
         if not uses or name not in existing:
             continue
         replaced = {change.field for change in changes(existing[name]["Spec"], spec, {}) if change.before}
-        for use in uses:
+        for use, way_out in uses:
             if _field_of(use) in replaced:
-                raise StackError(
-                    use.place,
-                    use.path,
-                    f"the variable {use.name} is not set, so {name} would lose a deployed value: set it, or write "
-                    f"`${{{use.name}:-}}` if it may be empty",
-                )
+                raise _refusal(use, name, way_out)
+    _check_contents(client, desired, existing)
 
 
-def _unset_in(stack: Stack, key: str) -> list[Use]:
-    """Return the service's uses of unset variables. Places find them, because `extends` changes their paths."""
-    service = stack.services[key]
-    places = set(_places(service))
-    uses = [use for use in stack.unset if use.place in places]
-    environment: Table = service.get("environment") or Table(service.place)
-    for name in (name for name, value in environment.items() if value is None):
-        uses.append(Use(environment.place_of(name), f"services.{key}.environment.{name}", name, ""))
-    return uses
+def _check_contents(client: Client, desired: DesiredStack, existing: Mapping[str, api.Service]) -> None:
+    """Check the configs whose text is in the files."""
+    used = {item for service in existing.values() for item in versions(service["Spec"]).items()}
+    deployed_names = {name for (noun, name), _ in used if noun == "config"}
+    bodies = {body["Name"]: body for body in desired.files["config"] if body["Name"] in deployed_names}
+    for key, definition in desired.source.configs.items():
+        name = object_name(desired.name, key, Section(definition, f"configs.{key}"))
+        use = next((use for use in desired.source.unset if use.path == f"configs.{key}.content"), None)
+        if use is None or name not in bodies:
+            continue
+        version = compare(client, "config", bodies[name])["ID"]
+        if (("config", name), version) not in used:
+            raise _refusal(use, name, _with_default(use))
+
+
+def _refusal(use: Use, loser: str, way_out: str) -> StackError:
+    return StackError(
+        use.place,
+        use.path,
+        f"the variable {use.name} is empty or not set, so {loser} would lose a deployed value: set it, or write "
+        f"{way_out} if it may be empty",
+    )
+
+
+def _with_default(use: Use) -> str:
+    return f"`${{{use.name}:-}}`"
+
+
+def _empty_in(stack: Stack, key: str) -> Iterator[tuple[Use, str]]:
+    """Yield the service's uses of empty variables, each with the text that would allow it."""
+    places = set(_places(stack.services[key]))  # `extends` changes the paths, but not the places
+    for use in stack.unset:
+        if use.place in places:
+            yield use, _with_default(use)
+    for use in stack.empty_entries:
+        if use.path == f"services.{key}.environment.{use.name}":
+            yield use, f'`{use.name}: ""` under `environment`'
 
 
 def _places(value: object) -> Iterator[Place]:

@@ -14,7 +14,7 @@ from manager.state.backup import read_copy, write_copy
 
 FLAGS = ("--resolve-image=never", "--detach")
 PRODUCTION = ("-c", "compose.yaml", "-c", "prod.yaml", "--env-file", "prod.env")
-LAPTOP = ("-c", "compose.yaml", "-c", "compose.override.yaml")
+LAPTOP = ("-c", "compose.yaml", "-c", "compose.override.yaml", "--env-file", ".env")
 FILES = {
     "compose.yaml": """
 services:
@@ -192,7 +192,7 @@ async def test_named_files_outlast_a_restart_and_the_stack_until_others_are_name
         ([], {"COMPOSE_PROFILES": "other"}, "compose.yaml, prod.yaml; profiles: other; variables: prod.env"),
         (["--env-file=.env"], {}, "compose.yaml, prod.yaml; profiles: jobs; variables: .env"),
         ([], {"COMPOSE_ENV_FILES": ".env"}, "compose.yaml, prod.yaml; profiles: jobs; variables: .env"),
-        ([], {"COMPOSE_FILE": "compose.yaml"}, "compose.yaml; profiles: none; variables: .env"),
+        (["--env-file=.env"], {"COMPOSE_FILE": "compose.yaml"}, "compose.yaml; profiles: none; variables: .env"),
     ],
 )
 async def test_flags_and_the_shell_replace_what_the_last_release_named(pyswarm, project, flags, variables, inputs):
@@ -240,6 +240,30 @@ async def test_deployment_is_refused_if_the_named_files_were_read_without_a_dot_
     assert (refused.exit, "name the files with -c" in refused.stderr) == (1, True), refused.stderr
 
 
+async def test_named_files_do_not_replace_the_named_env_file_with_dot_env(pyswarm, cluster) -> None:
+    await pyswarm("deploy", *FLAGS, *PRODUCTION)
+    refused = await pyswarm.run("deploy", *FLAGS, *PRODUCTION[:4])
+    assert (refused.exit, "has read prod.env, which this command does not name" in refused.stderr) == (1, True)
+    assert cluster.store.secret_by_name("shop_key").spec.data == b"s3cret-token"
+    assert (
+        await pyswarm.run("deploy", *FLAGS, *PRODUCTION[:4], "--env-file=/dev/null", environment={"TOKEN": "t"})
+    ).exit == 0
+
+
+@pytest.mark.parametrize("had_override", [False, True])
+async def test_override_file_does_not_come_or_go_unless_the_files_are_named(pyswarm, cluster, project, had_override):
+    override, hidden = project / "compose.override.yaml", project / "hidden"
+    if not had_override:
+        override.rename(hidden)
+    await pyswarm("deploy", *FLAGS)
+    deployed = spec_of(cluster, "db")
+    override.rename(hidden) if had_override else hidden.rename(override)
+    refused = await pyswarm.run("deploy", *FLAGS)
+    assert (refused.exit, "name the files with -c" in refused.stderr, spec_of(cluster, "db")) == (1, True, deployed)
+    await pyswarm("deploy", *FLAGS, *(LAPTOP[:2] if had_override else LAPTOP))
+    assert spec_of(cluster, "db") != deployed
+
+
 async def test_release_cannot_choose_a_file_outside_the_project(pyswarm, project) -> None:
     await pyswarm("deploy", *FLAGS, *PRODUCTION)
     (project / "prod.env").rename(project.parent / "private.env")
@@ -280,12 +304,37 @@ async def test_unset_variable_cannot_empty_a_deployed_value(pyswarm, cluster, pr
     (project / ".env").write_text(f"VALUE={value}\n")
     await pyswarm("deploy", *FLAGS)
     deployed = spec_of(cluster, "web")
-    (project / ".env").unlink()
-    for command in ("plan", "deploy"):
+    for command, text in (("plan", ""), ("deploy", ""), ("deploy", "VALUE=\n")):
+        (project / ".env").write_text(text)
         refused = await pyswarm.run(command, *FLAGS)
         assert (refused.exit, "shop_web would lose" in refused.stderr) == (1, True), refused.stderr
         assert "s3cret" not in refused.stderr
     assert spec_of(cluster, "web") == deployed
+
+
+@pytest.mark.parametrize(
+    ("text", "allowed"),
+    [
+        (
+            "services: {web: {image: web, env_file: .env}}",
+            ("env_file: .env", "env_file: .env, environment: {VALUE: ''}"),
+        ),
+        ("services: {web: {image: web, configs: [c]}}\nconfigs: {c: {content: 'key=${VALUE}'}}", ("VALUE", "VALUE:-")),
+    ],
+)
+async def test_empty_variable_cannot_empty_an_env_file_or_config(pyswarm, cluster, project, text, allowed) -> None:
+    (project / "compose.override.yaml").unlink()
+    (project / "compose.yaml").write_text(text)
+    (project / ".env").write_text("VALUE=s3cret\n")
+    await pyswarm("deploy", *FLAGS)
+    deployed = spec_of(cluster, "web")
+    (project / ".env").write_text("VALUE=\n")
+    refused = await pyswarm.run("deploy", *FLAGS)
+    assert (refused.exit, "would lose" in refused.stderr, spec_of(cluster, "web")) == (1, True, deployed)
+    for _ in range(2):  # afterwards, nothing is left to lose
+        (project / "compose.yaml").write_text(text.replace(*allowed) if spec_of(cluster, "web") == deployed else text)
+        await pyswarm("deploy", *FLAGS)
+        assert spec_of(cluster, "web") != deployed
 
 
 async def test_unset_variable_is_deployed_if_it_empties_nothing_or_has_a_default(pyswarm, cluster, project) -> None:

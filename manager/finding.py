@@ -128,7 +128,7 @@ class Code(StrEnum):
     VOLUME = "volume"
     """A volume's data, backup or standby copy needs attention."""
     UNNAMED_VOLUME = "unnamed-volume"
-    """A service has written data to a volume without a name, or has left such data behind."""
+    """Before an upgrade, a service has left the data of a volume without a name behind."""
     HIDDEN_FILES = "hidden-files"
     """A volume hides files that the service's image has changed or added."""
     VOLUME_TRANSFER = "volume-transfer"

@@ -233,7 +233,7 @@ class ClusterSpec:
     election_tick: int = 0
     heartbeat_tick: int = 0
     volume_placement: str = ""
-    """The default `core.settings.volumes.Policy`. Empty means `prefer`."""
+    """The default `core.settings.volumes.Policy`. Empty means `pin`."""
     image_cache: str = ""
     """`on` if the cluster keeps copies of the images that tasks pull from registries; else `off` or empty."""
     encrypt_networks: bool | None = False

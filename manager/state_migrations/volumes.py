@@ -48,10 +48,9 @@ def _keep_prefer_for_readers(tx: Transaction, service: Service, slot: int) -> No
     """Label the slot's volumes that a task reads away from their data, because `pin` would restart that task."""
     for binding in bindings_of(tx, service, slot):
         name, volume = binding.mounted.name, binding.volume
-        if volume is None:
-            found = homes.search(tx, service, binding)
+        if volume is None and (found := homes.search(tx, service, binding)).home is not None:
             volume_id = hashlib.sha256(name.encode()).hexdigest()[:_ID_LENGTH]
-            volume = found.home and homes.adopted(tx, volume_id, service, slot, name, found, service.meta.updated_at)
+            volume = homes.adopted(tx, volume_id, service, slot, name, found, service.meta.updated_at)
         if volume is None or settings_of(volume.labels).placement:
             continue
         readers = (task for task, mounted in tasks_using(tx, name) if mounted.is_read_only and is_live(task))

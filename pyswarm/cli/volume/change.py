@@ -61,7 +61,12 @@ def update(client: Client, /, name: str, unset: tuple[str, ...], **given: str | 
 @command("adopt", "Use the data on a node as the volume. Its tasks then run there. No data is deleted.")
 @volume_argument
 @click.option("--node", required=True, metavar="NODE", shell_complete=complete_nodes, help="The node with the data.")
-@click.option("--copy", default="", metavar="ID", help="Use this copy, which `volume inspect --pretty` lists.")
+@click.option(
+    "--copy",
+    default="",
+    metavar="ID",
+    help="Use this copy of `volume inspect --pretty`, or an unnamed volume.",
+)
 @click.option("--alone", is_flag=True, help="Do not adopt the copies that were set aside with the one of --copy.")
 @node_is_off_option
 @click.pass_obj

@@ -38,7 +38,7 @@ def convert_project_paths(
         stored_paths(client),
         lambda reference: unless_not_found(lambda: client.get(f"{IMAGES}/{reference}")) is not None,
         partial(_compare, client),
-        pins=copies and not Policy(client.get("/swarm")["Spec"].get("VolumePlacement") or Policy.PREFER).waits,
+        pins=copies and not Policy(client.get("/swarm")["Spec"].get("VolumePlacement") or Policy.PIN).waits,
     )
     return converted(stack, name, services, state, copies, options.leave_data)
 

@@ -166,7 +166,8 @@ def _unmet_engine_label(node: NodeInfo, name: str, found: str, requirement: str)
 def _promotion(constraint: Constraint, node: NodeInfo) -> str:
     """Return the command to promote a worker. There is none to demote a manager, because the quorum may need it."""
     is_about_role = constraint.key.lower() == "node.role" and constraint.value.upper() in Role.__members__
-    return f"pyswarm node promote {name_of(node)}" if is_about_role and node.node.role is Role.WORKER else ""
+    can_be_promoted = node.node.role is Role.WORKER and not is_outdated(node.node)
+    return f"pyswarm node promote {name_of(node)}" if is_about_role and can_be_promoted else ""
 
 
 def _cpus(nano: int) -> str:

@@ -10,6 +10,7 @@ from core.codec import encode
 from core.errors import InvalidArgument, PyswarmError, Unavailable
 from core.model import LogBlock, LogLine, LogOptions, Task, TaskState
 from core.model.logs import in_batches
+from manager.rules.nodes import OTHER_VERSION, is_outdated
 from manager.state.store import Event, EventKind, View
 from manager.streams.logbroker.order import FIRST_WINDOW, WINDOW, TimeOrder
 from manager.streams.logbroker.part import NodePart
@@ -222,7 +223,7 @@ class Subscription:
             if session is not None and new:
                 self._send(part, session, new, self._options)
             elif new:
-                self._warn(part, "it is not available")
+                self._warn(part, OTHER_VERSION if is_outdated(self._view.node(node_id)) else "it is not available")
 
     def _send(self, part: NodePart, session: Session, task_ids: Sequence[str], options: LogOptions) -> None:
         part.over = False

@@ -19,6 +19,7 @@ from manager.hazards.proposal import Hazard, Proposal, for_services, listed, pro
 from manager.rules.bindings import has_order_start_first, size_of, users_of
 from manager.rules.conditions import RUNS, condition_of
 from manager.rules.data import DataMount, abandoned_volumes, data_mounts, node_with_cache, unbound_data, written_data
+from manager.rules.databases import holds_database
 from manager.rules.nodes import hostname_of
 from manager.rules.sidecars import is_sidecar, main_of, members_of
 from manager.rules.tasks import may_have, replaces_tasks, satisfies
@@ -30,6 +31,7 @@ from manager.storage.volumes import problems
 
 _LONGEST_LIST = 200
 """In bytes."""
+_LEAVE_DATA = "To continue without that data, which is not deleted, add `--leave-data {}`"
 
 
 def mount_settings(view: View, proposal: Proposal) -> Iterator[Hazard]:
@@ -66,7 +68,7 @@ def _refusal(volume: str, service: Service, target: str) -> str:
     mounts = (mount for mount in service.spec.task.container.mounts if normal_path(mount.target) == target)
     if any(mount.volume is not None and PROJECT_PATH in mount.volume.labels for mount in mounts):
         return ""
-    return f"To continue without that data, which is not deleted, add `--leave-data {volume}`"
+    return _LEAVE_DATA.format(volume)
 
 
 def _changed_mounts(view: View, proposal: Proposal, old: Service, new: Service) -> Iterator[Hazard]:
@@ -75,14 +77,27 @@ def _changed_mounts(view: View, proposal: Proposal, old: Service, new: Service) 
     for mount in data_mounts(view, old):
         if not mount.hosts or mount.is_cache or mount.name in proposal.left_data or is_unnamed(mount.name):
             continue
-        if kept := [item for item in new_mounts if item.name == mount.name]:
+        kept = [item for item in new_mounts if item.name == mount.name]
+        starts_empty = _loses_database(new, mount, kept)
+        if kept:
             texts = _changes_of_kept(new.spec.name, mount, kept, added_targets)
-            yield from (Hazard(HazardCode.HIDDEN, text) for text in texts)
+            refusal = _LEAVE_DATA.format(mount.name) if starts_empty else ""
+            yield from (Hazard(HazardCode.HIDDEN, text, refusal) for text in texts)
             continue
         place = _hosts(mount) if mount.is_local else "the storage behind it"
         advice = _rename_advice(mount, new_mounts)
         refusal = _refusal(mount.name, new, mount.target) if advice and mount.writes else ""
+        if starts_empty:
+            refusal = _refusal(mount.name, old, mount.target)
         yield Hazard(HazardCode.HIDDEN, _no_longer_mounted(str(mount), new.spec.name, place) + advice, refusal)
+
+
+def _loses_database(new: Service, old: DataMount, kept: Sequence[DataMount]) -> bool:
+    """Return whether a database would find no mount at its data directory. `kept` are the volume's new mounts."""
+    container = new.spec.task.container
+    if not (old.is_volume and old.writes) or old.target in mount_targets(new):
+        return False
+    return holds_database(container, old.target) and not any(holds_database(container, item.target) for item in kept)
 
 
 def _changes_of_kept(

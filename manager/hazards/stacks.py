@@ -97,10 +97,8 @@ def data_in_checkout(view: View, proposal: Proposal) -> Iterator[Hazard]:
     deployment = proposal.deployment
     if deployment is None:
         return
-    for old, new in service_changes(view, proposal):
-        name = new.spec.name
-        old_mounts = old.spec.task.container.mounts if old else ()
-        for mount in new.spec.task.container.mounts:
+    for name, spec in proposal.specs.items():
+        for mount in spec.task.container.mounts:
             if mount.files or mount.source not in deployment.checkout_paths:
                 continue
             message = (
@@ -108,8 +106,7 @@ def data_in_checkout(view: View, proposal: Proposal) -> Iterator[Hazard]:
                 "Use a named volume, or write the path with ./ and add `--project-paths copy`"
             )
             holds_data = not mount.read_only and mount.source not in deployment.checkout_files
-            is_new = all(item.source != mount.source for item in old_mounts)  # existing pipelines must keep working
-            refusal = "To keep the data in the checkout, add `--project-paths node`" if holds_data and is_new else ""
+            refusal = "To keep the data in the checkout, add `--project-paths node`" if holds_data else ""
             yield Hazard(HazardCode.CHECKOUT, message, refusal, service=name)
 
 

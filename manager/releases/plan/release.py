@@ -7,6 +7,8 @@ from typing import NamedTuple
 
 from core.docker.images import images_of
 from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, ServiceRefused
+from core.host_addresses import is_loopback
+from core.known_software import is_database_port
 from core.model import DependencyCondition, Release, ReleasedService, ReleaseRequest, ReleaseWatch, Service, ServiceSpec
 from core.model.secrets_and_configs import R, key_of, name_of, noun_of, references_of, referring_to
 from core.settings.labels import STACK
@@ -314,9 +316,21 @@ def _goal_of_rollback(view: View, request: ReleaseRequest, services: Mapping[str
     specs = {}
     for name, spec in goal.specs.items():
         current = services[name].spec if name in services else None
-        renewed = with_newest_external(view, spec)
+        renewed = _with_closed_ports(with_newest_external(view, spec), current)
         specs[name] = with_credentials(renewed, request.credentials.get(name, ""), current, view)
     return goal._replace(specs=specs)
+
+
+def _with_closed_ports(spec: ServiceSpec, current: ServiceSpec | None) -> ServiceSpec:
+    """Keep a database's ports on their loopback addresses, unless the earlier `spec` names another address."""
+    if spec.endpoint is None or current is None or current.endpoint is None:
+        return spec
+    closed = {replace(port, host_ip=""): port for port in current.endpoint.ports if is_loopback(port.host_ip)}
+    image = spec.task.container.image
+    ports = (
+        closed.get(port, port) if is_database_port(image, port.target_port) else port for port in spec.endpoint.ports
+    )
+    return replace(spec, endpoint=replace(spec.endpoint, ports=tuple(ports)))
 
 
 def _goal_of_release(view: View, stack: str, number: int, services: Mapping[str, Service]) -> _Goal:

@@ -144,6 +144,16 @@ async def test_renamed_volume_is_refused_until_its_data_is_left(stack, shop, clu
     assert mounted_volume(cluster) == "shop_other"
 
 
+@pytest.mark.parametrize("mounts", ["[]", '["data:/var/lib/postgres/data"]'])
+async def test_database_is_refused_without_the_volume_of_its_data_directory(stack, agents, mounts):
+    await stack("deploy", DATABASE.replace("postgres:16", "own/build"))
+    await agents.follow_orders()
+    mistaken = DATABASE.replace("postgres:16", "own/build").replace('["data:/var/lib/postgresql/data"]', mounts)
+    refused = await stack("deploy", mistaken)
+    assert (refused.exit, LEAVE_DATA in refused.stderr) == (1, True)
+    assert (await stack("deploy", mistaken, "--leave-data=shop_data")).exit == 0
+
+
 @pytest.mark.parametrize("way", ["service update", "renamed service", "removed stack"])
 async def test_other_ways_to_an_empty_volume_are_refused_too(pyswarm, stack, shop, cluster, way):
     async def change(*flags):
@@ -429,8 +439,8 @@ async def test_ci_job_must_choose_where_its_written_folder_is(pyswarm, agents, c
 
     await pyswarm("stack", "deploy", "--detach", "--project-paths=node", *arguments)
     again = await pyswarm.run("stack", "deploy", "--detach", *arguments, environment={"CI": "true"})
-    assert again.exit == 0
-    assert f"WARNING: shop_db mounts {tmp_path}/data from the checkout" in again.stderr
+    assert again.exit == 1
+    assert f"services.db: shop_db mounts {tmp_path}/data from the checkout" in again.stderr
 
 
 async def test_second_replica_of_an_unknown_program_gets_one_warning(pyswarm, shop):

@@ -178,3 +178,14 @@ async def test_open_port_of_a_database_stays_until_the_file_names_an_address(
     assert "write 127.0.0.1:5432:5432 to close it, or 0.0.0.0:5432:5432 to keep it open" in refused.stderr
     await pyswarm(*DEPLOY, stdin=file_with("postgres", f"'{address}:5432:5432'"))
     assert ports(cluster, "s_db") == [f"{address}:5432/tcp"]
+
+
+@pytest.mark.parametrize(("before", "after"), [("", "127.0.0.1:"), ("0.0.0.0:", "0.0.0.0:")])
+async def test_rollback_opens_a_databases_port_only_if_the_earlier_file_asked_for_it(
+    pyswarm: PyswarmCli, docker: DockerCli, cluster: MemoryCluster, before: str, after: str
+) -> None:
+    await (pyswarm if before else docker)(*DEPLOY, stdin=file_with("postgres:17", f"'{before}5432:5432'"))
+    await pyswarm(*DEPLOY, stdin=file_with("postgres:17.1", "'127.0.0.1:5432:5432'"))
+    await pyswarm("stack", "rollback", "--detach", "s")
+    assert cluster.store.service_by_name("s_db").spec.task.container.image == "postgres:17"
+    assert ports(cluster, "s_db") == [f"{after}5432/tcp"]

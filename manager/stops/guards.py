@@ -207,7 +207,8 @@ def grace_period(stop: Stop) -> Wait | None:
     view, task = stop.view, stop.task
     if not may_still_run(view, task):
         return None
-    if _overlaps(stop) and is_dirty(view, task, service_for(stop.service, task)):
+    is_awaited = any(other.replaces == task.id for other in _successors(stop))  # it could not start any sooner
+    if _overlaps(stop) and not is_awaited and is_dirty(view, task, service_for(stop.service, task)):
         return None
     return Wait(Awaited.NODE, "its node may return")
 

@@ -168,6 +168,19 @@ def test_stop_first_task_that_gives_only_503_gets_its_time(seconds, then, timeou
     assert release.cause is None or ("`check`" in release.cause.message) == (then is OK)
 
 
+@pytest.mark.parametrize(("fields", "is_reverted"), [({}, True), (STOP_FIRST, False)], ids=["one replica", "order"])
+def test_single_replica_without_data_gets_no_time_to_recover_from_its_restart(fields, is_reverted):
+    options = {} if fields else {"may_stop_first": ("web",)}
+    site = Site()
+    site.deploy(app("web", "web:1", host="shop.test", **fields), **options)
+    visit(site, {"GET /": [OK] * 50})
+    site.send(app("web", "web:2", host="shop.test", **fields), **options)
+    site.run(2)
+    for _ in range(6):
+        visit(site, {"GET /": [ERROR] * 10})
+    assert site.finish(2).state == (State.REVERTED if is_reverted else State.SUCCEEDED)
+
+
 def test_switch_that_gives_503_is_reverted_with_the_advice_to_add_a_check():
     site = Site()
     site.deploy(app("web", "web:1", host="shop.test"))

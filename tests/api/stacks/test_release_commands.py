@@ -81,6 +81,21 @@ async def test_log_of_a_crash_loop_has_the_output_once(shop: Shop):
     assert (b"column exists" in progress + rest, errors.count(b"| column exists")) == (False, 1)
 
 
+async def test_plan_lists_a_migration_whose_data_was_replaced(shop: Shop):
+    agents = await run_database(shop.cluster, Mount(source="data", target="/data"))
+    shop.write(2, migrates=True, volumes=["data:/data:ro"])
+    shop.file.write_text(json.dumps(json.loads(shop.file.read_text()) | {"volumes": {"data": {"external": True}}}))
+    deploying = asyncio.create_task(shop.pyswarm(*shop.command))
+    await shop.end_migration()
+    await deploying
+    plan = ("stack", "plan", *shop.command[2:])
+    assert (await shop.pyswarm.run(*plan)).exit == 0
+    await agents.command(VolumeAction.FORGET)
+    planned = await shop.pyswarm.run(*plan)
+    assert planned.exit == 2
+    assert "~ service shop_migrate: must run again, because the data of data was replaced" in planned.stdout
+
+
 async def test_backup_before_a_migration_is_planned_shown_and_offered_after_a_failure(shop: Shop):
     agents = await run_database(shop.cluster, Mount(source="data", target="/data"))
     await shop.pyswarm("volume", "update", "data", "--backup=nas", "--backup-on-migration=true")

@@ -71,7 +71,7 @@ def test_first_task_is_backed_up_and_moved(cluster: Cluster, tmp_path: Path, nod
     cluster.pyswarm("m1", "secret", "create", f"keys-{node}", str(tmp_path / "keys"))
     cluster.pyswarm("m1", "volume", "target", "create", "--secret", f"keys-{node}", node, str(tmp_path / "backups"))
     cluster.pyswarm("m1", "node", "update", "--availability", "pause", other)
-    service = {"image": "busybox", "command": "sleep 1d", "init": True, "volumes": ["/data"]}
+    service = {"image": "busybox", "command": ["sh", "-c", "sleep 1d", node], "init": True, "volumes": ["/data"]}
     shop = Shop(cluster, tmp_path)
     shop.deploy({f"db-{node}": service | {"deploy": {"update_config": {"monitor": "1s"}}}}, "--prune")
     cluster.pyswarm("m1", "node", "update", "--availability", "active", other)

@@ -48,8 +48,6 @@ class Proposal:
     removed: Sequence[str] = ()
     stopped: Sequence[str] = ()
     restarted: Sequence[str] = ()
-    overlapping: Sequence[str] | None = None
-    """Those of `restarted` whose new tasks start first by the release's plan; None without a plan."""
     rebalanced: Sequence[str] = ()
     starts_first: bool = False
     """Whether the user has given --start-first to `service rebalance`."""

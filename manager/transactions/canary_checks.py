@@ -1,11 +1,15 @@
 """Checks that a service's old and new tasks can run side by side, and promotes canaries."""
 
+from dataclasses import replace
+
 from core.errors import FailedPrecondition, InvalidArgument
 from core.model import EndpointSpec, PublishMode, Service, ServiceMode, ServiceSpec, Volume
 from core.settings import volumes
 from core.settings.canary import FAMILY, MAX_CANARY_REPLICAS
 from core.settings.routes import route_fields
 from core.settings.service import settings_of
+from core.settings.unnamed_volumes import is_unnamed
+from manager.rules.bindings import exclusive_volumes
 from manager.rules.mounts import mounted_by
 from manager.rules.update_order import ORDERED, is_ordered
 from manager.state.lookup import find_service
@@ -24,6 +28,11 @@ def check_canary(view: View, spec: ServiceSpec, service: Service | None) -> None
         raise InvalidArgument(f"service {spec.name} cannot have a canary, because {reason}, or leave out the canary")
     if service is None or not needs_canary(view, service, spec):
         return
+    if name := next(filter(is_unnamed, exclusive_volumes(view, replace(service, spec=spec))), ""):
+        raise InvalidArgument(
+            f"service {spec.name} cannot have a canary, because only one task can have the data in volume {name}: "
+            "leave out the canary, or if these are scratch files, mount a tmpfs there"
+        )
     if change := shared_change(view, old_spec(service), spec):
         raise InvalidArgument(
             f"a canary update of service {spec.name} cannot {change}, because the old tasks keep serving: "

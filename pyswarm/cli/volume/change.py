@@ -65,7 +65,7 @@ def update(client: Client, /, name: str, unset: tuple[str, ...], **given: str | 
     "--copy",
     default="",
     metavar="ID",
-    help="Use this copy of `volume inspect --pretty`, or an unnamed volume.",
+    help="Use this copy, which `volume inspect --pretty` lists, or the data of this unnamed volume.",
 )
 @click.option("--alone", is_flag=True, help="Do not adopt the copies that were set aside with the one of --copy.")
 @node_is_off_option

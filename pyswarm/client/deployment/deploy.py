@@ -93,7 +93,7 @@ def deploy_stack(client: Client, prepared: Prepared, options: DeployOptions, rep
         check_deliveries(client, desired.copied)
         # Only a container shows its image's volumes.
         created = [spec for spec in desired.services if spec["Name"] not in before]
-        warn_of_data(client, created, {} if options.is_safe else None, set(), reporter)
+        warn_of_data(client, created, set(), reporter)
     if any(map(is_cron_job, desired.services)):
         report_schedules(objects_of(client, "services", stack), reporter)
 

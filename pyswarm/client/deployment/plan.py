@@ -108,7 +108,7 @@ def _last_reads(
         yield check_read(with_placeholder_ids(on_all_nodes))
     yield dry_run_read(desired, headers, options)
     yield release_findings_read(desired.name)
-    yield from unnamed_volume_reads(known, options)
+    yield from unnamed_volume_reads(known)
     yield from (Read(files_path(noun)) for noun in NOUNS)
     yield Read("/networks")
     yield objects_read("networks", desired.name)

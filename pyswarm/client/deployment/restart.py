@@ -7,7 +7,7 @@ from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.release_waiting import ReleaseWait
 from pyswarm.client.deployment.releases import settings_of, submit
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.deployment.side_effects import announce, new_plans, warn_of_data
+from pyswarm.client.deployment.side_effects import announce, warn_of_data
 from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.client.lookups import services_by_name, specs_of
 from pyswarm.client.project_files.deployed import mounts_of
@@ -27,9 +27,8 @@ def restart_stack(client: Client, stack: str, names: Sequence[str], options: Dep
     specs = specs_of(before)
     restarted = {item["Name"] for item in changed_services(tried["Release"])}
     replaced = [spec for name, spec in specs.items() if name in restarted]
-    plans = new_plans(tried, options)
     unannounced = announce(specs, replaced, tried, options, reporter)
-    warn_of_data(client, replaced, plans, unannounced, reporter)
+    warn_of_data(client, replaced, unannounced, reporter)
     for warning in () if options.is_safe else _lost_volumes(replaced):
         reporter.warn(warning)
     release = submit(client, stack, "releases", request, reporter)["Release"]

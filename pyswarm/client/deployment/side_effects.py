@@ -16,7 +16,7 @@ from pyswarm.client.hazards import hazards_of, hazards_read, report
 from pyswarm.client.lookups import filters_for, network_names
 from pyswarm.client.reads import Read
 from pyswarm.client.stopping import is_job
-from pyswarm.client.texts.plans import MAY_BE_KILLED, Plans, plans_of, runs_twice
+from pyswarm.client.texts.plans import MAY_BE_KILLED, Plans, plans_of
 from pyswarm.client.workloads import main_of
 from pyswarm.common import api
 from pyswarm.common.references import NOUNS
@@ -52,7 +52,7 @@ def warn_of_deployment(
         replaced = [spec for name, spec in specs.items() if "Method" in plans.get(name, {})]
     _warn_of_edits(client, desired, existing, replaced, options, reporter)
     unannounced = announce(specs, replaced, tried, options, reporter)
-    warn_of_data(client, [*replaced, *others], plans, unannounced, reporter)
+    warn_of_data(client, [*replaced, *others], unannounced, reporter)
     warn_of_moves(tried, reporter)
 
 
@@ -123,30 +123,27 @@ def announce(
 
 
 def warn_of_data(
-    client: Client, specs: Sequence[api.ServiceSpec], plans: Plans | None, unannounced: Unannounced, reporter: Reporter
+    client: Client, specs: Sequence[api.ServiceSpec], unannounced: Unannounced, reporter: Reporter
 ) -> None:
     """Warn of the unnamed volumes of the services, and of the `unannounced` hazards of their restarts."""
-    proposal = _restart_proposal(specs, plans)
+    proposal = _restart_proposal(specs)
     for hazard in hazards_of(client, proposal) if proposal else ():
         if hazard["Code"] == HazardCode.UNNAMED_VOLUME or (hazard["Code"], hazard["Service"]) in unannounced:
             report([hazard], reporter.warn_once)
 
 
-def unnamed_volume_reads(specs: Sequence[api.ServiceSpec], options: DeployOptions) -> list[Read[object]]:
+def unnamed_volume_reads(specs: Sequence[api.ServiceSpec]) -> list[Read[object]]:
     """Return the request with which `warn_of_deployment` asks about its `others`, if no service changes."""
-    proposal = _restart_proposal(specs, {} if options.is_safe else None)
+    proposal = _restart_proposal(specs)
     return [hazards_read(proposal)] if proposal else []
 
 
-def _restart_proposal(specs: Sequence[api.ServiceSpec], plans: Plans | None) -> api.Proposal | None:
+def _restart_proposal(specs: Sequence[api.ServiceSpec]) -> api.Proposal | None:
     """Return None if there are only jobs."""
     checked = {spec["Name"]: spec for spec in specs if not is_job(spec)}
     if not checked:
         return None
-    proposal: api.Proposal = {"Services": with_placeholder_ids(list(checked.values())), "Restarted": list(checked)}
-    if plans is not None:
-        proposal["Overlapping"] = [name for name, plan in plans.items() if runs_twice(plan)]
-    return proposal
+    return {"Services": with_placeholder_ids(list(checked.values())), "Restarted": list(checked)}
 
 
 def warn_of_moves(tried: api.ReleaseResult | None, reporter: Reporter) -> None:

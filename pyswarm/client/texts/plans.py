@@ -31,10 +31,6 @@ def plan_lines(release: api.Release | None) -> Iterator[str]:
             yield f"{name}: {reason_for(plan)}"
 
 
-def runs_twice(plan: api.UpdatePlan) -> bool:
-    return plan.get("Method") in (Method.SWITCH, Method.BATCHES, Method.CANARY)
-
-
 def reason_for(plan: api.UpdatePlan) -> str:
     """Return why the plan has its method, with the key that changes this. Without one, say which replicas start."""
     if count := plan.get("Refilled"):

@@ -35,7 +35,6 @@ class ProposedChanges(TypedDict, total=False):
     Services: Sequence[ServiceSpec]
     Removed: Sequence[str]
     Restarted: Sequence[str]
-    Overlapping: Sequence[str]
     Rebalanced: Sequence[str]
     Stopped: Sequence[str]
     Promoted: Sequence[str]

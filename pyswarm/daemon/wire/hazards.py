@@ -54,7 +54,6 @@ def read_proposal(view: View, body: object) -> Proposal:
         specs=valid_specs(map(read_service_spec, fields.items("Services"))),
         removed=_service_names(view, fields.texts("Removed")),
         restarted=[*_service_names(view, fields.texts("Restarted")), *_users_of_new_data(view, fields)],
-        overlapping=fields.texts("Overlapping") if fields.has("Overlapping") else None,
         rebalanced=_service_names(view, fields.texts("Rebalanced")),
         starts_first=fields.flag("StartFirst"),
         stopped=_service_names(view, fields.texts("Stopped")),

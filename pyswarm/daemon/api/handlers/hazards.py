@@ -19,11 +19,10 @@ _IN_RESPONSES = (HazardCode.SECOND_WRITER, HazardCode.HIDDEN, HazardCode.SPLIT, 
 async def judge(request: web.Request) -> web.Response:
     """Return the [hazards](data-checks.md) of a change, without making it.
 
-    The body can have the new specs of `Services`, the names of `Removed`, `Restarted` (with those of them that a plan
-    starts first as `Overlapping`), `Stopped`, `Rebalanced` and `Promoted`
-    services, a `CancelledStack`, an `UpdatedNode` with its `NodeSpec`, a `RemovedNode`, and `Volumes`, each with
-    `Name`, `Action` and `Body`. Each hazard has a `Code` and a `Message`. If it has a `Refusal`, the client should not
-    make the change. A message about several services comes once for each `Service`.
+    The body can have the new specs of `Services`, the names of `Removed`, `Restarted`, `Stopped`, `Rebalanced`
+    and `Promoted` services, a `CancelledStack`, an `UpdatedNode` with its `NodeSpec`, a `RemovedNode`, and `Volumes`,
+    each with `Name`, `Action` and `Body`. Each hazard has a `Code` and a `Message`. If it has a `Refusal`, the client
+    should not make the change. A message about several services comes once for each `Service`.
     The volumes in `LeftData` may be replaced by empty ones.
     """
     cluster = control(request)

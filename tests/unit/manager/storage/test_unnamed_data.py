@@ -226,6 +226,16 @@ def test_changes_that_would_hide_the_data_are_refused():
         validate_service_spec(using(mount(NAME)))
 
 
+def test_canary_is_refused_beside_the_only_task_that_can_have_the_data():
+    def with_canary(image, *mounts):
+        return blog(image, *mounts, host="shop.test", labels={"pyswarm.canary.steps": "20"})
+
+    site, _ = with_upload(with_canary("blog:1"))
+    with pytest.raises(InvalidArgument, match=f"only one task can have the data in volume {NAME}"):
+        site.send(with_canary("blog:2"))
+    assert method_of(site, with_canary("blog:2", Mount(MountType.TMPFS, "", "/www"))) == Method.CANARY
+
+
 def test_volume_gets_a_name_once_its_task_has_ended():
     site, task = with_upload()
     with pytest.raises(FailedPrecondition, match="service scale web=0"):

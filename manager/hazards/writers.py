@@ -57,7 +57,13 @@ def second_writers(view: View, proposal: Proposal) -> Iterator[Hazard]:
                 HazardCode.SECOND_WRITER,
                 f"{', '.join(sorted(twins))} run the same image and command on {writer.mount}. Two copies of a "
                 f"database damage its data: give each its own volume{sharing}",
+                _refusal_for_database(proposal, writer),
             )
+
+
+def _refusal_for_database(proposal: Proposal, writer: _Writer) -> str:
+    is_database = holds_database(writer.spec.task.container, writer.mount.target)
+    return SHARE_DATA if is_database and not proposal.shares_data else ""
 
 
 def _needs_one_writer(mount: DataMount) -> bool:
@@ -171,6 +177,7 @@ def canaries_on_folders(view: View, proposal: Proposal) -> Iterator[Hazard]:
                     HazardCode.SECOND_WRITER,
                     f"during a canary update of {new.spec.name}, old and new tasks both write to {mount}. Two copies "
                     "of a database damage its data: add `:ro`, or leave out the canary",
+                    _refusal_for_database(proposal, _Writer(new.spec, mount)),
                     service=new.spec.name,
                 )
 

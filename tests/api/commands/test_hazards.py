@@ -1,5 +1,6 @@
 """What commands say about data before they act, and what they refuse."""
 
+import json
 import subprocess
 from dataclasses import replace
 
@@ -142,6 +143,14 @@ async def test_renamed_volume_is_refused_until_its_data_is_left(stack, shop, clu
         "WARNING: shop_db is down while it restarts, because it has only one task on volume shop_data",
     ]
     assert mounted_volume(cluster) == "shop_other"
+
+
+async def test_copy_of_a_databases_service_is_refused_on_the_same_volume(stack, cluster):
+    service = {"image": "postgres", "volumes": ["data:/var/lib/postgresql/data"]}
+    text = json.dumps({"services": {"db": service, "test": service}, "volumes": {"data": {}}})
+    refused = await stack("deploy", text)
+    assert (refused.exit, "add --share-data" in refused.stderr, names(cluster)) == (1, True, [])
+    assert (await stack("deploy", text, "--share-data")).exit == 0
 
 
 @pytest.mark.parametrize("mounts", ["[]", '["data:/var/lib/postgres/data"]'])

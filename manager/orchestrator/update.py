@@ -230,7 +230,8 @@ class UpdateSupervisor:
             service = wait_for(tx, service, rollout.waiting_reason(tx, service))
             self._replace_dirty(tx, service, rollout, limit, now)
         elif _has_all_slots(tx, service, now):
-            finish(tx, service, now)
+            if service.update_status is not None:  # an update that has found nothing to replace has never begun
+                finish(tx, service, now)
             del self._rollouts[service_id]
 
     def _replace_dirty(self, tx: Transaction, service: Service, rollout: Rollout, limit: int, now: int) -> None:

@@ -91,7 +91,9 @@ def _stopped_for_successor(view: View, service: Service, slot: Sequence[Task]) -
     last_start = max(task.status.started_at for task in served)
     lost = [task for task in served if task.stop_reason == StopReason.NODE_DOWN]
     recent = [task for task in served if task not in lost or task.status.started_at == last_start]
-    last = max(reversed(recent), key=lambda task: task.meta.updated_at)
+    # So can a replacement that has become needless, because the node of the task has returned.
+    needed = [task for task in recent if task.stop_reason != StopReason.NOT_NEEDED] or recent
+    last = max(reversed(needed), key=lambda task: task.meta.updated_at)
     coming = [task for task in slot if is_wanted(task)]
     if last.stop_reason in _OFF_THE_NODE:
         return None if all(map(is_unplaceable, coming)) else last

@@ -116,6 +116,13 @@ def test_only_planned_stops_hold(reason: str, expected: str) -> None:
     assert awaited(World(WEB, stopped(reason), NEXT)) == expected
 
 
+def test_late_end_of_a_needless_replacement_does_not_end_the_hold() -> None:
+    world = World(WEB, stopped(StopReason.UPDATE), NEXT)
+    needless = stopped(StopReason.NOT_NEEDED, 3)
+    world.put(replace(needless, slot=NEXT.slot, meta=replace(needless.meta, updated_at=1 << 62)))
+    assert awaited(world) == "t1"
+
+
 def test_hold_outlasts_the_task_history_and_ends_with_the_successor_or_the_service() -> None:
     world = World(WEB, stopped(StopReason.UPDATE), NEXT)
     world.delete(Task, "t1")

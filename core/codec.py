@@ -139,7 +139,8 @@ def _codec(kind: Any, leave_out: str = "") -> tuple[_Encode, _Decode]:
         if field.metadata.get("shared") or field.name == leave_out:
             continue
         encoder, decoders[field.name], empty = _field(hints[field.name])
-        default = field.default if field.default is not dataclasses.MISSING else None
+        is_optional = empty is None  # then False and 0 must be sent, even if they are the default
+        default = None if is_optional or field.default is dataclasses.MISSING else field.default
         encoders.append((field.name, default, encoder))
         if empty != (field.default if field.default_factory is dataclasses.MISSING else field.default_factory()):
             absent[field.name] = empty

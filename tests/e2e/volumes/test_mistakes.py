@@ -47,12 +47,11 @@ def test_mistakes_are_refused_or_announced() -> None:
         for project, script, text, reason in (
             ("wiki", f"{NEW_REPOSITORY} && {DEPLOY}", STACK, "another Git repository"),
             ("shop", f"CI=true {DEPLOY}", STACK.replace("[data:", "[./data:"), "--project-paths node"),
-            ("shop", DEPLOY, renamed, "--share-data"),
         ):
             code, output = run(project, script, text)
             assert (code, reason in output) == (1, True), output
 
-        code, output = run("shop", f"{DEPLOY} --prune", renamed)
+        code, output = run("shop", DEPLOY, renamed)
         assert code == 0, output
         writers = cluster.pyswarm("m1", "exec", "docker_pg", "uniq", "/data/writers")
         assert writers.split() == ["docker_db", "docker_pg"]

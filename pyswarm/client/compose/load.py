@@ -100,6 +100,9 @@ def load(
     described = [service_name(name, key) for key, item in defined.items() if _is_chosen(item, chosen)]
     inputs = _inputs_of(project, chosen, described)
     chosen.update(*(item.get("profiles") or () for key, item in defined.items() if service_name(name, key) in wanted))
+    resolver = Resolver(
+        reader.sources, list(map(shown, project.paths)), environment, escape=not interpolate, stored=project.stored
+    )
     stack = Stack(
         folder=project.folder,
         name=content.get("name", ""),
@@ -114,14 +117,11 @@ def load(
         stored=stored or {},
         hidden=hidden,
         unset=reader.empty,
+        empty_entries=resolver.empty,
         **{section: dict(content.get(section, {})) for section in SECTIONS},
-    )
-    resolver = Resolver(
-        reader.sources, list(map(shown, project.paths)), environment, escape=not interpolate, stored=project.stored
     )
     with hiding(hidden):
         _settle(stack, resolver, defined, warnings)
-    stack.empty_entries = resolver.empty
     warnings += _unset_variables(reader.missing, is_stored=bool(stored))
     stack.warnings = list(dict.fromkeys(warnings))
     return stack

@@ -372,7 +372,7 @@ def upward_updates(patch: pytest.MonkeyPatch) -> None:
 VOLUME_RULES = [
     (overlapping_writers, 5, "two writers: .* runs on"),
     (no_wait_on_the_node, 5, "two writers: .* runs on"),
-    (pinned_tasks_fail_over, 7, "two writers: .* on node-"),
+    (pinned_tasks_fail_over, 36, "two writers: .* on node-"),
     (pinned_tasks_fail_over, 11, "starts on an empty volume"),
     (ignored_homes, 0, "was assigned without a claim"),
     (data_left_in_silence, 1, "starts on an empty volume"),
@@ -382,7 +382,7 @@ VOLUME_RULES = [
     (expiring_data, 0, "rows were deleted without a command, or will expire"),
     (endless_transfers, 1, "has not ended|is moving to|is being restored"),
     (ignored_start_order, 4, "started before the slot before it ran"),
-    (upward_updates, 19, "was updated before slot"),
+    (upward_updates, 47, "was updated before slot"),
 ]
 
 

@@ -144,13 +144,23 @@ def _rank_of_member(view: View, volume: Volume) -> tuple[bool, bool, int]:
 
 def advance_backups(tx: Transaction, release: Release, ids: IdSource, now: int) -> None:
     """Request the release's backups, or store their snapshots once all are complete. Raises BackupFailed."""
-    if all(backup.is_requested for backup in release.backups):
+    if any(_was_interrupted(tx, backup) for backup in release.backups):
+        tx.change(release, backups=tuple(ReleaseBackup(backup.volume) for backup in release.backups))
+    elif all(backup.is_requested for backup in release.backups):
         results = tuple(_with_result(tx, backup, now) for backup in release.backups)
         if all(backup.snapshot for backup in results):
             tx.change(release, backups=results)
     elif not any(_is_briefly_unavailable(tx, backup.volume) for backup in release.backups):
         _apply_new_plans(tx, release, now)
         tx.change(release, backups=_request(tx, release, ids, now))
+
+
+def _was_interrupted(view: View, backup: ReleaseBackup) -> bool:
+    """Return whether a move or restore has ended the backup. The release then asks again afterwards."""
+    volume = view.named(Volume, backup.volume)
+    if volume is None or not backup.is_requested or not transfers.is_busy(volume):
+        return False
+    return not volume.backup.run_id and _new_snapshot(volume, backup) is None
 
 
 def _apply_new_plans(tx: Transaction, release: Release, now: int) -> None:
@@ -190,11 +200,14 @@ def last_backup_progress(view: View, release: Release, now: int) -> int:
 
 
 def _is_briefly_unavailable(view: View, name: str) -> bool:
-    """Return whether the volume is being moved or restored, or its home may connect again soon."""
+    """Return whether the volume is being moved or restored, or its home or its quorum may be back soon."""
     volume = view.named(Volume, name)
     home = view.node(volume.node_id) if volume is not None else None
     if volume is None or home is None or is_lost(home):
         return False
+    service = members.service_of(view, volume)
+    if service is not None and runs.why_backup_waits(view, volume):
+        return members.awaits_member(view, service)
     return home.status.state is not NodeState.READY or transfers.is_busy(volume) or not volume.is_installed
 
 

@@ -70,6 +70,13 @@ def _why_others_are_too_few(view: View, task: Task) -> str:
     return f"{service.spec.name} has a quorum of {quorum}, but {rest}"
 
 
+def awaits_member(view: View, service: Service) -> bool:
+    """Return whether a member is missing only while it restarts, or while its volume is copied."""
+    tasks = list(filter(is_live, view.tasks_of_service(service.id)))
+    own = (volume for task in tasks for volume in volumes_of(view, service, task.slot))
+    return any(_is_restarting(view, task) for task in tasks) or any(map(_is_being_copied, own))
+
+
 def why_volume_is_needed(view: View, volume: Volume) -> str:
     """Return `why_needed` for the first task of the volume that must not be interrupted."""
     reasons = (why_needed(view, task) for task in claimants(view, volume))

@@ -46,6 +46,7 @@ def _work(node: "VolumeAgent") -> Generator[int, None, None]:
     world = node.world
     yield world.rng.randrange(LONGEST_STEP)
     if world.rng.random() < FAILURE_RATE and not world.failures_ended:
+        world.job_failed_at = world.cluster.now
         raise VolumeError("no space left on device")
 
 

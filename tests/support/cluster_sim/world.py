@@ -49,6 +49,8 @@ class World:
         self._new_agent = agent
         self.rng = rng
         self.failures_ended = False
+        self.job_failed_at = -1
+        """When (ns) a volume's job has last been made to fail."""
         self.cluster = self.CLUSTER(history=history)
         self.agents: dict[str, SimAgent] = {}
         self.sessions: dict[str, SimAgent] = {}

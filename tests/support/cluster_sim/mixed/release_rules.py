@@ -120,6 +120,8 @@ class ReleaseRules:
         served = (task for name in (WEB, API) for task in self._addresses.tasks_of(name))
         if any(image_of(task.spec) in (Image.ERRORS, Image.HANGING) for task in served) and cause.code == Cause.ERRORS:
             attempt.must_succeed = False  # the broken version of a superseded release has not been replaced in time
+        if cause.code == Cause.BACKUP_FAILED and self._world.job_failed_at >= attempt.began_at:
+            attempt.must_succeed = False
         if attempt.must_succeed and cause.code != Cause.CANCELLED and not self._faults.did_harm_since(attempt.began_at):
             self._story.fail(f"a good release that fits has failed ({cause.code})", cause.message, cause.service)
 

@@ -308,6 +308,19 @@ def test_release_waits_for_a_long_move_of_the_volume_that_it_backs_up():
     assert stack.version() == 2
 
 
+def test_release_repeats_a_backup_that_a_move_has_interrupted():
+    stack = Stack()
+    stack.send(2)
+    stack.wait(1)
+    stack.command(VolumeAction.MOVE)
+    stack.wait(5)
+    stack.finish_move()
+    stack.wait(1)
+    assert stack.version() == 1
+    stack.end_backup()
+    assert stack.version() == 2
+
+
 def test_release_waits_for_a_long_restore_that_its_task_needs():
     stack = Stack(mount())
     stack.command(VolumeAction.RESTORE, "lost", target="offsite")

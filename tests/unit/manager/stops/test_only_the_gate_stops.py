@@ -16,7 +16,7 @@ ALLOWED = {
     "orchestrator/reaper.py": {"delete"},  # of tasks that have ended
     "orchestrator/ordered.py": {"delete"},  # of a task that has no node yet
     "workloads/sidecars.py": {"delete"},  # the same
-    "server/recovery.py": {"delete"},  # of the tasks in a restored backup
+    "releases/restored.py": {"delete"},  # of the tasks in a restored backup
 }
 _STARTS = ("TaskState.RUNNING", "target_state_of(service)")
 

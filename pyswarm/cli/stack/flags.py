@@ -182,7 +182,8 @@ def wait_options(command: F) -> F:
     timeout = click.option(
         "--timeout",
         type=POSITIVE_DURATION,
-        help="Fail if the services do not come up within this time (default 10m; 0 waits without limit).",
+        help="Fail if the services do not come up within this time, which includes a release's watch (default 10m; 0 "
+        "waits without limit).",
     )
     return timeout(quiet_progress_option(command))
 

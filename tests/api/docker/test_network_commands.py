@@ -90,6 +90,7 @@ async def test_network_with_ipv6_has_addresses_of_both_versions(docker, cluster)
     ],
 )
 async def test_unusable_network_is_refused(docker, cluster, flags, message):
+    await cluster.remove_wireguard()
     await docker("network", "create", "--driver", "overlay", "--subnet", "10.8.0.0/24", "back")
     refused = await docker.run("network", "create", "--driver", "overlay", *flags)
     assert refused.exit == 1

@@ -33,6 +33,7 @@ async def deploy(pyswarm: PyswarmCli, folder: Path, service: str, network: str =
 async def test_unsupported_restriction_is_refused(
     pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path, service: str, network: str, refusal: str
 ):
+    await cluster.remove_wireguard()
     result = await deploy(pyswarm, tmp_path, service, network)
     assert result.exit == 1
     assert refusal in result.stderr

@@ -6,6 +6,7 @@ from itertools import chain
 import aiohttp
 import pytest
 
+from core.model import ClusterSpec
 from pyswarm.daemon.node_api import InitRequest
 from tests.support.data.spec_fields import (
     CLUSTER,
@@ -43,7 +44,7 @@ async def docker(engine) -> AsyncIterator[Api]:
 @pytest.fixture
 async def pyswarm(tmp_path) -> AsyncIterator[Api]:
     node = FakeNode()
-    await node.init(InitRequest())
+    await node.init(InitRequest(spec=ClusterSpec(encrypt_networks=None)))  # without pyswarm's own settings
     async with serve(node, tmp_path / "pyswarm.sock") as session:
         yield Api(session, "1.41")
 

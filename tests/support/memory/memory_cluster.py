@@ -152,6 +152,13 @@ class MemoryCluster:
         task = TaskSpec(container=ContainerSpec(image="busybox"))
         return await self.control.create_service(ServiceSpec(name, task=task, replicas=replicas), name.encode())
 
+    async def remove_wireguard(self) -> None:
+        """Make all nodes unable to encrypt networks."""
+        for node in list(self.store.nodes()):
+            features = tuple(item for item in node.description.network_features if item != "wireguard")
+            description = replace(node.description, network_features=features)
+            await self.write(lambda tx, node=node, description=description: tx.change(node, description=description))
+
     async def write(self, change: Callable[[Transaction], None]) -> None:
         await self.replicator.update(change)
 

@@ -64,6 +64,7 @@ async def test_endless_file_of_a_project_is_refused(pyswarm: PyswarmCli, tmp_pat
     assert error in await error_of(pyswarm, tmp_path, "stack plan --resolve-image never -c compose.yaml shop")
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("start", "repeated", "end", "error"),
     [

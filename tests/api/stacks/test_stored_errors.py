@@ -104,7 +104,7 @@ def leaks_of_plans(file: Path) -> tuple[int, list[str]]:
     return refused, leaks
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.parametrize(
     "form",
     [

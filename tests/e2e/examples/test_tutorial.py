@@ -11,7 +11,7 @@ import pytest
 from tests.support.lab.cluster import CONFIG, Cluster, new_hosts
 from tests.support.manual import DOCS, SHELL, Step, read_steps
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.release, pytest.mark.timeout(600)]
 TOKEN = "SWMTKN-1-..."
 
 

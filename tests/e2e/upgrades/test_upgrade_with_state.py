@@ -26,7 +26,7 @@ from tests.support.servers.receivers import Receiver, web_hook
 from tests.support.servers.versions import unpack_last_release
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.release, pytest.mark.timeout(900)]
 ANAS_SETTINGS = {"XDG_CONFIG_HOME": "/srv/host/ana"}
 TEST_MESSAGE = "Test of pyswarm"
 PROBLEM = "Problem: service stuck"

@@ -85,7 +85,7 @@ def test_nothing_changes_until_the_backup_has_ended_also_under_a_new_leader():
     [
         (lambda stack: stack.respond(BACKUP, is_done=True, error="the target is full"), "the target is full"),
         (lambda stack: stack.set_home_state(NodeState.DOWN), "is down"),
-        (lambda stack: stack.command(VolumeAction.MOVE), "without a newer snapshot"),
+        (lambda stack: stack.respond(BACKUP, is_done=True), "without a newer snapshot"),
     ],
 )
 def test_failed_backup_fails_the_release_although_an_older_one_exists(fail, reason):

@@ -133,9 +133,9 @@ def test_drain_names_services_that_no_other_node_can_run(found: Cluster):
 
 @pytest.mark.parametrize(("labels", "starts_first"), [({}, False), ({"pyswarm.volume.sharing": "all"}, True)])
 def test_restart_promises_start_first_only_if_the_volumes_allow_it(found: Cluster, labels: Json, starts_first: bool):
-    found.services["id-db"]["Spec"]["UpdateConfig"] = {"Order": "start-first"}
-    found.volumes = {"id-data": volume("data", "db", Labels=labels)}
-    assert ("before the old one stops" in plan(found, request(found, "restart", name="db")).effect) is starts_first
+    found.services["id-web"]["Spec"]["UpdateConfig"] = {"Order": "start-first"}
+    found.volumes = {"id-data": volume("data", "web", Labels=labels)}
+    assert ("before the old one stops" in plan(found, request(found, "restart")).effect) is starts_first
 
 
 @pytest.mark.parametrize(

@@ -112,8 +112,8 @@ async def test_node_stops_its_work_when_the_manager_closes_the_stream():
     stopped = asyncio.Event()
 
     async def work(request: Any, stream: Stream) -> None:
-        await stream.send_data(b"begun")
         try:
+            await stream.send_data(b"begun")  # the manager may close the stream before this returns
             await asyncio.get_running_loop().create_future()
         finally:
             stopped.set()

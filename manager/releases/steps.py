@@ -132,7 +132,8 @@ def _advance(
     if cause is None and release.state == State.RUNNING:
         cause = _advance_running(tx, release, standings, leader, now)
     if cause is None and tx.mark == mark and may_expire and not is_past_watch(release):
-        cause = _expired(tx, release, standings, now)
+        watched_until = leader.watches.planned_end(release) if leader.watches is not None else 0
+        cause = _expired(tx, release, standings, now, watched_until)
     if cause is not None:
         _fail(tx, _stored(tx, release), cause)
     return tx.mark > mark and active_release(tx, stack) is not None
@@ -354,13 +355,15 @@ def _send_due(
     return refusal
 
 
-def _expired(view: View, release: Release, standings: Mapping[str, Standing], now: int) -> ReleaseCause | None:
+def _expired(
+    view: View, release: Release, standings: Mapping[str, Standing], now: int, watched_until: int = 0
+) -> ReleaseCause | None:
     if release.meta.version == PENDING or not is_past_timeout(release, now):
         return None
     is_teams = team_of(view, release.stack) is not None
     if timeout := _deadline_of(release):
         return stalled(release, Cause.DEADLINE, timeout, standings, is_teams)
-    last_progress = max([release.meta.updated_at, *(standing.active_until for standing in standings.values())])
+    last_progress = max(release.meta.updated_at, watched_until, *(item.active_until for item in standings.values()))
     if release.state == State.WAITING or now < last_progress + PROGRESS_LIMIT:
         return None
     return stalled(release, Cause.NO_PROGRESS, PROGRESS_LIMIT, standings, is_teams)

@@ -71,6 +71,11 @@ class Watches:
     def forget(self, stack: str) -> None:
         self._stacks.pop(stack, None)
 
+    def planned_end(self, release: Release) -> int:
+        """Return when (ns) this leader's watch should end; 0 before it has begun. Each leader watches anew."""
+        state = self._stacks.get(release.stack)
+        return state.ends_at if state is not None and state.release_id == release.id else 0
+
     def store_counts_before(self, tx: Transaction, release: Release, now: int) -> Release:
         """Store what the stack's routes have served before the release, unless that is done. Return the release."""
         if release.watch is None or release.watch.has_counts or not judges_routes(tx, release):

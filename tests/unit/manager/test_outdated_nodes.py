@@ -79,6 +79,22 @@ def test_release_pauses_at_any_point_and_succeeds_after_the_upgrade(seconds: int
     assert site.running_images("web") == ["web:2"] * 3
 
 
+def test_wait_for_an_upgrade_does_not_count_against_a_release_with_a_long_watch() -> None:
+    watched = replace(web("web:2"), update=replace(web("web:2").update, monitor=240 * SECOND))
+    site = Site()
+    site.deploy(web("web:1"))
+    site.send(watched)
+    site.run(30)
+    node_id = next(iter(site.store.nodes())).id
+    register_with(site, node_id, FORMAT - 1)
+    site.run(900)
+
+    register_with(site, node_id, FORMAT)
+    site.run(300)
+    release = release_of(site, 2)
+    assert (release.state, release.cause) == (State.SUCCEEDED, None)
+
+
 @pytest.fixture
 def site() -> Site:
     """Return a site whose `web` runs on an outdated node too."""

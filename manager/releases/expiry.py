@@ -119,6 +119,11 @@ def remove_expired(tx: Transaction, stack: str, expiry: Expiry, ids: IdSource, n
                 remove_stack_object(tx, type(item), item.id)
     if environment := tx.named(Environment, stack):
         tx.delete(Environment, environment.id)
+    _remove_volumes(tx, stack, expiry, ids, now)
+
+
+def _remove_volumes(tx: Transaction, stack: str, expiry: Expiry, ids: IdSource, now: int) -> None:
+    """Delete the stack's volumes once its tasks have stopped. End the expiry when none is left."""
     unnamed = (item.spec.name for item in tx.all(Volume) if is_unnamed(item.spec.name))
     names = (*expiry.volumes, *(name for name in unnamed if has_prefix(stack, name)))
     left = [name for name in names if _is_left(tx, stack, name)]
@@ -126,7 +131,8 @@ def remove_expired(tx: Transaction, stack: str, expiry: Expiry, ids: IdSource, n
         set_expiry(tx, stack, None)
         return
     stopping = (task for task in tx.tasks() if task.node_id and not is_dead(task) and not tx.service(task.service_id))
-    for name in () if any(has_prefix(stack, task.service_name) for task in stopping) else left:
+    has_stopping_tasks = any(has_prefix(stack, task.service_name) for task in stopping)
+    for name in () if has_stopping_tasks else left:
         volume, mark = tx.named(Volume, name), tx.mark
         try:
             if _is_due(volume, now):

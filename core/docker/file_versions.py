@@ -53,7 +53,7 @@ IGNORED_NAMES = PLACEHOLDERS | {".git"}
 
 
 class Update(NamedTuple):
-    """What a deployment adds to the archive for a volume that has data."""
+    """Tells a node how to merge an archive into a volume that has data already."""
 
     follows: str
     """The archives that the volume had got last. So a return to earlier files is a new archive, and restarts tasks."""

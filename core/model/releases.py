@@ -154,7 +154,7 @@ class ReleasedObject:
 
 @dataclass(frozen=True, slots=True)
 class ReleaseBackup:
-    """The backup of a volume that a release with a migration makes before it changes a service."""
+    """The backup of a volume that a release makes before a migration or a database's new image."""
 
     volume: str = ""
     """The volume's name."""

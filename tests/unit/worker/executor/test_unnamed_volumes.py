@@ -54,7 +54,7 @@ class Node:
         self.unnamed = UnnamedVolumes(self, self.storage)
 
     async def folder(self):
-        return VolumesFolder(self._root)
+        return VolumesFolder(self._root, (os.getuid(), os.getgid()))
 
     async def volumes(self):
         return []

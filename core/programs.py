@@ -1,13 +1,20 @@
-"""Runs the system's short-lived programs, such as `ip` and `iptables`, with a timeout."""
+"""Runs the system's short-lived programs, such as `ip`, with a timeout, and pyswarm's own modules as programs."""
 
 import signal
 import subprocess
+import sys
 from collections.abc import Sequence
 
 TIMEOUT = 60.0
 NEW_SESSION = "setsid"
 """The program of util-linux that runs a command in its own session, with the same process ID. Builds of Python for an
 old C library, such as conda's, lack this option of `os.posix_spawn`."""
+
+
+def module_command(module: str) -> list[str]:
+    """Return the command line that runs a module of this installation, like `python -m MODULE`."""
+    # -P: do not import modules from the working directory.
+    return [sys.executable, "-P", "-m", "pyswarm_orchestrator.run", module]
 
 
 def run_program(command: Sequence[str], stdin: str = "", timeout: float = TIMEOUT) -> subprocess.CompletedProcess[str]:

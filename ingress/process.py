@@ -5,7 +5,6 @@ import os
 import shutil
 import signal
 import socket
-import sys
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -15,7 +14,7 @@ from core.linux import pidfds
 from core.linux.priority import protect_from_oom_killer
 from core.linux.systemd import reserve_for_relay
 from core.logs import logger
-from core.programs import NEW_SESSION
+from core.programs import NEW_SESSION, module_command
 from core.transport.pipes import reading
 from ingress.control import READY, Settings
 
@@ -125,8 +124,7 @@ async def gone(pid: int, within: float) -> bool:
 
 
 def _command(control: Path, settings: Settings, files: Sequence[int]) -> list[str]:
-    # -P: do not import modules from the daemon's working directory.
-    command = [sys.executable, "-P", "-m", "ingress.relay", "--control", str(control.absolute())]
+    command = [*module_command("ingress.relay"), "--control", str(control.absolute())]
     for name, value in settings._asdict().items():
         command += [f"--{name.replace('_', '-')}", str(value)]
     return [*command, "--sockets", *map(str, files)]

@@ -3,8 +3,6 @@
 import gc
 from typing import NoReturn
 
-from pyswarm.installation import check_installation
-
 _COLLECTION_THRESHOLD = 200_000
 
 
@@ -12,7 +10,6 @@ def main() -> NoReturn:
     """Run the command, and exit with its exit code."""
     # Garbage collections during the imports and at the exit would take a fifth of the time of a short command.
     gc.set_threshold(_COLLECTION_THRESHOLD)
-    check_installation()
     from pyswarm.cli.main import main as run
 
     try:

@@ -3,13 +3,12 @@
 import os
 import shutil
 import subprocess
-import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
 
 from core.errors import FailedPrecondition, Unavailable
-from core.programs import run_program
+from core.programs import module_command, run_program
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.daemon.node.executor_choice import store_executor
 from pyswarm.daemon.node.state import DEFAULT_STATE_DIR, NODE_FILE
@@ -88,7 +87,7 @@ def detached(socket_path: str) -> "subprocess.Popen[bytes]":
     log = os.open(LOG, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o600)
     try:
         return subprocess.Popen(
-            [sys.executable, "-m", "pyswarm", "daemon", "--socket", socket_path],
+            [*module_command("pyswarm"), "daemon", "--socket", socket_path],
             cwd="/",
             stdin=subprocess.DEVNULL,
             stdout=log,

@@ -6,6 +6,7 @@ from asyncio.subprocess import DEVNULL, PIPE
 
 from core.errors import FailedPrecondition
 from core.logs import logger
+from core.programs import module_command
 from pyswarm.dashboard.plans import Plan
 
 _SECONDS = 60.0
@@ -17,11 +18,9 @@ async def run_command(host: str, plan: Plan) -> None:
     """Run the command of `plan` on the daemon at `host`. If it fails, raise FailedPrecondition with its message."""
     shown = plan.show()["command"]
     log.info("change", command=shown)
-    arguments = ["-m", "pyswarm", "--host", host, *plan.command, *plan.flags]
+    command = [*module_command("pyswarm"), "--host", host, *plan.command, *plan.flags]
     try:
-        process = await asyncio.create_subprocess_exec(
-            sys.executable, *arguments, cwd="/", stdin=DEVNULL, stdout=DEVNULL, stderr=PIPE
-        )
+        process = await asyncio.create_subprocess_exec(*command, cwd="/", stdin=DEVNULL, stdout=DEVNULL, stderr=PIPE)
     except OSError as problem:
         raise FailedPrecondition(
             f"the dashboard cannot start {sys.executable} ({problem.strerror}). An admin must install pyswarm and its "

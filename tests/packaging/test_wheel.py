@@ -9,17 +9,30 @@ from pathlib import Path
 
 import pytest
 
-from pyswarm import installation
-from tests.packaging.wheel_contents import PACKAGES, REQUIRED, errors
+import pyswarm_orchestrator
+from tests.packaging.wheel_contents import FOLDER, PACKAGES, REQUIRED, errors
 from tests.support.checkout import copy_checkout
 
 UV = (sys.executable, "-m", "uv", "--no-config")
 LOAD_DAEMON = """
 import sys
+import pyswarm_orchestrator
 import manager.server.manager, pyswarm.daemon.api.endpoints, pyswarm.daemon.main
 print(*(sys.modules[name].__file__ for name in sys.argv[1:]), sep="\\n")
 """
 """Loads the daemon of a manager, and prints the files of the packages."""
+PACK = """
+import pyswarm_orchestrator
+from pyswarm.client.hosts.wheel import own_wheel
+name, data = own_wheel()
+open(name, "wb").write(data)
+"""
+START_RELAY = """
+import subprocess
+import pyswarm_orchestrator
+from core.programs import module_command
+subprocess.run([*module_command("ingress.relay"), "--help"])
+"""
 
 
 @pytest.fixture(scope="module")
@@ -48,6 +61,7 @@ def test_source_archive_contains_product_without_tests(built: Path) -> None:
         "LICENSE",
         "PKG-INFO",
         "pyproject.toml",
+        "pyswarm_orchestrator",
         "requirements.lock",
         ".gitignore",
     }
@@ -58,15 +72,17 @@ def test_wheel_contains_only_the_product(wheel: Path) -> None:
     assert errors(str(wheel)) == []
 
 
-@pytest.mark.parametrize("foreign", ["tests/conftest.py", "benchmarks/cluster.py", "vagrant/Vagrantfile"])
+@pytest.mark.parametrize(
+    "foreign", ["core/errors.py", "tests/conftest.py", "benchmarks/cluster.py", "vagrant/Vagrantfile"]
+)
 def test_foreign_and_missing_files_are_reported(tmp_path: Path, foreign: str) -> None:
     made = tmp_path / "made.whl"
     with zipfile.ZipFile(made, "w") as archive:
-        for name in (REQUIRED - {"pyswarm/__main__.py"}) | {foreign}:
+        for name in (REQUIRED - {"pyswarm_orchestrator/run.py"}) | {foreign}:
             archive.writestr(name, "")
     assert errors(str(made)) == [
         f"does not belong in the wheel: {foreign}",
-        "is missing from the wheel: pyswarm/__main__.py",
+        "is missing from the wheel: pyswarm_orchestrator/run.py",
     ]
 
 
@@ -95,14 +111,6 @@ class Environment:
         command = [self.folder / "venv/bin" / program, *arguments]
         return subprocess.run(command, cwd=self.folder, env=variables, capture_output=True, text=True)
 
-    def refusal(self) -> str:
-        """Return the first line of the error with which pyswarm refuses to start."""
-        done = self.run("pyswarm", "--help")
-        problem, advice = done.stderr.splitlines()
-        assert (done.returncode, done.stdout) == (1, "")
-        assert advice.startswith("pyswarm needs a Python environment of its own. Install the Debian package, or")
-        return problem
-
 
 @pytest.fixture
 def environment(tmp_path: Path) -> Environment:
@@ -124,45 +132,48 @@ def foreign_wheel(folder: Path, package: str) -> Path:
 
 
 def test_command_runs_from_the_wheel_without_the_checkout(wheel: Path, environment: Environment) -> None:
-    environment.install(wheel, foreign_wheel(environment.folder, "protocol"))
+    environment.install(wheel)
+    assert "Usage: pyswarm" in environment.run("python", "-m", "pyswarm_orchestrator", "--help").stdout
     assert "Usage: pyswarm" in environment.run("pyswarm", "--help").stdout
     loaded = environment.run("python", "-c", LOAD_DAEMON, *sorted(PACKAGES))
-    expected = [str(environment.packages / name / "__init__.py") for name in sorted(PACKAGES)]
+    expected = [str(environment.packages / FOLDER / name / "__init__.py") for name in sorted(PACKAGES)]
     assert loaded.stdout.splitlines() == expected, loaded.stderr
 
 
 def test_installed_client_packs_the_same_wheel_for_hosts(wheel: Path, environment: Environment) -> None:
     environment.install(wheel)
-    pack = "from pyswarm.client.hosts.wheel import own_wheel; name, data = own_wheel(); open(name, 'wb').write(data)"
-    assert environment.run("python", "-c", pack).stderr == ""
+    assert environment.run("python", "-c", PACK).stderr == ""
     with zipfile.ZipFile(wheel) as built, zipfile.ZipFile(environment.folder / wheel.name) as packed:
         assert sorted(packed.namelist()) == sorted(built.namelist())
         different = {Path(name).name for name in built.namelist() if packed.read(name) != built.read(name)}
         assert different == {"RECORD", "WHEEL"}
 
 
-@pytest.mark.parametrize(("package", "is_first"), [("proto", True), ("proto", False), ("pyswarm", False)])
-def test_command_refuses_a_package_that_it_shares_with_another_distribution(
-    wheel: Path, environment: Environment, package: str, is_first: bool
+@pytest.mark.parametrize("package", ["core", "proto", "pyswarm"])
+def test_wheel_and_a_distribution_with_the_same_import_name_both_work(
+    wheel: Path, environment: Environment, package: str
 ) -> None:
-    other, folder = foreign_wheel(environment.folder, package), environment.packages / package
-    environment.install(*((other, wheel) if is_first else (wheel, other)))
-    assert environment.refusal() == (
-        f"pyswarm: other-1.0 is installed in the same folder as pyswarm's package `{package}`: {folder}"
-    )
+    environment.install(foreign_wheel(environment.folder, package), wheel)
+    assert "Usage: pyswarm" in environment.run("pyswarm", "--help").stdout
+    assert "Relays published ports" in environment.run("python", "-c", START_RELAY).stdout
+    foreign = environment.run("python", "-c", f"import {package}; print({package}.__file__)")
+    assert foreign.stdout == f"{environment.packages / package}/__init__.py\n"
     environment.pip("uninstall", "other")
-    assert environment.refusal().startswith(f"pyswarm: {folder}/__init__.py is missing")
+    assert "Usage: pyswarm" in environment.run("pyswarm", "--help").stdout
 
 
-def test_command_refuses_a_module_that_shadows_its_package(wheel: Path, environment: Environment) -> None:
-    environment.install(wheel)
-    other = environment.folder / "dependencies/worker.py"
-    other.touch()
-    assert environment.refusal() == f"pyswarm: Python finds {other} instead of pyswarm's package `worker`"
+def test_editable_installation_runs_the_clone(environment: Environment) -> None:
+    clone = copy_checkout(environment.folder / "clone")
+    build = [sys.executable, "-c", "import hatchling.build; hatchling.build.build_editable('..')"]
+    subprocess.run(build, cwd=clone, check=True)
+    environment.install(*environment.folder.glob("*.whl"))
+    loaded = environment.run("python", "-c", LOAD_DAEMON, *sorted(PACKAGES))
+    assert loaded.stdout.splitlines() == [str(clone / name / "__init__.py") for name in sorted(PACKAGES)]
+    assert "Usage: pyswarm" in environment.run("pyswarm", "--help").stdout
 
 
-def test_start_checks_all_packages_of_the_wheel() -> None:
-    assert set(installation.PACKAGES) == PACKAGES
+def test_entry_names_all_packages_of_the_wheel() -> None:
+    assert set(pyswarm_orchestrator.PACKAGES) == PACKAGES
 
 
 def _site_packages() -> Path:

@@ -12,7 +12,7 @@ import pytest
 from pyswarm.cli.main import cli
 from pyswarm.common.manual import manual_files
 from pyswarm.dashboard.manual import page_of
-from pyswarm.installation import PACKAGES
+from pyswarm_orchestrator import PACKAGES
 
 PROJECT = Path(__file__).parents[2]
 VALUE = "{}"

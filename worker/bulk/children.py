@@ -7,7 +7,6 @@ when it ends, the kernel kills all processes that it has started. It ends when i
 import asyncio
 import os
 import socket
-import sys
 import traceback
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
@@ -18,7 +17,7 @@ import uvloop
 from core.errors import Internal, PyswarmError, Unavailable
 from core.linux.priority import THIS_PROCESS, remove_protection
 from core.memory_files import create_memory_file
-from core.programs import NEW_SESSION
+from core.programs import NEW_SESSION, module_command
 from worker.bulk.messages import Message, failure, pack, unpack
 
 CONNECTION = 3
@@ -55,7 +54,7 @@ def _spawn(module: str, control: socket.socket, output: IO[bytes], connection: s
     """Start the child with posix_spawn, because a forked process could wait forever for one of gRPC's locks."""
     files = (control.fileno(), output.fileno(), output.fileno(), (connection or control).fileno())
     actions = [(os.POSIX_SPAWN_DUP2, file, number) for number, file in enumerate(files)]
-    command = [NEW_SESSION, *_UNSHARE, sys.executable, "-P", "-m", module]
+    command = [NEW_SESSION, *_UNSHARE, *module_command(module)]
     try:
         return os.posix_spawnp(command[0], command, os.environ, file_actions=actions)
     except OSError as error:

@@ -80,7 +80,7 @@ others=$(ls -Am -I .gitignore $home 2>/dev/null | head -n 3) # a purge of versio
 test -e $home/pyvenv.cfg || test -z "$others" || fail "$home has other files: move them away: $others"
 cat >"$1"
 unit=/etc/systemd/system/pyswarm.service is_edited=
-for shipped in $home/lib/python3*/site-packages/pyswarm/daemon/pyswarm.service; do
+for shipped in $(find $home/lib -name pyswarm.service 2>/dev/null); do
     test ! -f $unit || test ! -f $shipped || cmp -s $unit $shipped || is_edited=yes
 done
 advice="The installation has failed. The host needs PyPI for it; otherwise, give a Debian package with --package."
@@ -93,8 +93,9 @@ test -z "${{2-}}" || step $pip --force-reinstall --no-deps "./$1" # an interrupt
 advice="The daemon cannot be set up. Correct this on the host, and run the command again."
 step groupadd --force --system {SOCKET_GROUP}
 step systemctl unmask pyswarm.service # the removal of the Debian package masks it
-test -n "$is_edited" || cp files/pyswarm/daemon/pyswarm.service $unit
-step install -D -m 644 files/pyswarm/daemon/needrestart.conf /etc/needrestart/conf.d/pyswarm.conf
+test -n "$is_edited" || cp files/pyswarm_orchestrator/packages/pyswarm/daemon/pyswarm.service $unit
+step install -D -m 644 files/pyswarm_orchestrator/packages/pyswarm/daemon/needrestart.conf \\
+    /etc/needrestart/conf.d/pyswarm.conf
 python=$(/usr/bin/python3 -c 'import sys; print("python%d.%d" % sys.version_info[:2])')
 for libraries in $home/lib/python3*; do # those for another Python would keep an old version of pyswarm and its unit
     test $libraries = $home/lib/$python || step rm -rf $libraries

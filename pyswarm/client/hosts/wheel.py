@@ -8,12 +8,14 @@ from functools import cache
 from importlib.metadata import distribution
 from pathlib import Path
 
+import pyswarm
+import pyswarm_orchestrator
 from core.errors import FailedPrecondition
-from pyswarm import installation
 from pyswarm.common.manual import manual_files
 
 LOCK = "extra_metadata/requirements.lock"
 """The tested versions of the libraries, relative to the wheel's folder of metadata."""
+PACKAGES_FOLDER = "pyswarm_orchestrator/packages"
 _TAG = "py3-none-any"
 
 
@@ -22,14 +24,16 @@ def own_wheel() -> tuple[str, bytes]:
     """Return the wheel's file name and content. Raises FailedPrecondition if the installation is incomplete."""
     installed = distribution("pyswarm-orchestrator")
     name = f"pyswarm_orchestrator-{installed.version}"
-    root = Path(installation.__file__).parents[1]
-    files = {
-        path.relative_to(root).as_posix(): path.read_bytes()
-        for package in installation.PACKAGES
+    entry = Path(pyswarm_orchestrator.__file__).parent
+    files = {f"pyswarm_orchestrator/{path.name}": path.read_bytes() for path in sorted(entry.glob("*.py"))}
+    root = Path(pyswarm.__file__).parents[1]
+    files |= {
+        f"{PACKAGES_FOLDER}/{path.relative_to(root).as_posix()}": path.read_bytes()
+        for package in pyswarm_orchestrator.PACKAGES
         for path in sorted((root / package).rglob("*"))
         if path.is_file() and not any(part.startswith((".", "__pycache__")) for part in path.relative_to(root).parts)
     }
-    files |= {f"pyswarm/{page}": path.read_bytes() for page, path in manual_files().items()}
+    files |= {f"{PACKAGES_FOLDER}/pyswarm/{page}": path.read_bytes() for page, path in manual_files().items()}
     for file in ("METADATA", "entry_points.txt", "licenses/LICENSE", LOCK):
         if (text := installed.read_text(file)) is None:
             raise FailedPrecondition(f"this installation of pyswarm lacks {file}: install it again, or use --package")

@@ -16,6 +16,7 @@ from pathlib import Path
 
 from core.docker.system_mounts import system_mounts
 from core.errors import FailedPrecondition
+from core.programs import module_command
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import ApiError, OperationFailed, unless_not_found
 from pyswarm.client.migration.clusters import READER_LABEL, EngineClient
@@ -68,7 +69,7 @@ def remove_readers(engine: Client, name: str = "") -> None:
 @contextmanager
 def _removed_afterwards(engine: Client, name: str) -> Iterator[None]:
     """Remove the reader when the block ends. A process in a session of its own does it if this process is killed."""
-    command = [sys.executable, "-P", "-m", __name__, engine.host, name]
+    command = [*module_command(__name__), engine.host, name]
     quiet = subprocess.DEVNULL
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=quiet, stderr=quiet, start_new_session=True) as guard:
         try:

@@ -15,6 +15,7 @@ from core.clock import SECOND
 from core.errors import FailedPrecondition
 from core.model import Certificate, GatewaySpec
 from core.model.certificates import ROOT
+from core.programs import module_command
 from manager.routing.certificates.internal import issue_leaf
 from manager.rules.teams import gateway_of
 from pyswarm.common.gateway import GATEWAY_USER, INTERNAL_NAME
@@ -29,7 +30,7 @@ _PAUSE_SECONDS = 0.5
 _CLOCK_SECONDS = 5.0
 """The longest time between them. After a step of the clock, the certificate may not be valid."""
 _RENEWAL = 24 * 3600 * SECOND
-_COMMAND = (sys.executable, "-P", "-m", "pyswarm.gateway")
+_COMMAND = module_command("pyswarm.gateway")
 
 
 @dataclass(frozen=True, slots=True)

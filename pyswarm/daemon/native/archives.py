@@ -6,7 +6,6 @@ import json
 import os
 import signal
 import socket
-import sys
 from base64 import b64encode
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
@@ -15,6 +14,7 @@ from aiohttp import web
 
 from core.errors import InvalidArgument, Unavailable
 from core.logs import logger
+from core.programs import module_command
 from pyswarm.daemon.http.errors import ApiError
 from pyswarm.daemon.http.forwarding import forward_response
 from pyswarm.daemon.http.request import flag
@@ -23,7 +23,7 @@ from worker.executor.native.container import NativeContainer
 from worker.executor.native.process import ProcessId
 from worker.programs import Program, started
 
-_ARCHIVER = (sys.executable, "-P", "-m", "worker.executor.native.archiver")
+_ARCHIVER = module_command("worker.executor.native.archiver")
 _GRACE_SECONDS = 2.0
 """The time for an interrupted child to remove its incomplete file."""
 _CHUNK = 1 << 16

@@ -208,9 +208,9 @@ def firewall_findings(
 
 def _is_ours(command: Sequence[str]) -> bool:
     """Return whether the command line is that of the daemon, of the relay, or of the tunnel's wireguard-go."""
-    programs = [part.rpartition("/")[2] for part in command[:3]]
+    programs = [part.rpartition("/")[2] for part in command[:5]]
     is_tunnel = programs[:1] == [tunnels.USERSPACE] and command[-1].startswith("pwg")
-    return "ingress.relay" in command or "pyswarm" in programs or is_tunnel
+    return is_tunnel or not {"ingress.relay", "pyswarm", "pyswarm_orchestrator"}.isdisjoint(programs)
 
 
 def space_findings(free: Mapping[str, int], has_engine: bool = True) -> Iterator[Finding]:

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from core.programs import module_command
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.daemon.config import CGROUP_PARENT, EXECUTOR, TIMEOUT_FACTOR, USERSPACE_WIREGUARD
 from pyswarm.daemon.node.state import DEFAULT_STATE_DIR, NODE_FILE
@@ -24,13 +25,13 @@ from pyswarm.tools.dev.shell import LabError
 OTHER_ENGINE = "PYSWARM_DEV_ENGINE"
 """If this environment variable names a folder with an unpacked Docker Engine, the hosts use that engine."""
 _BOOT_SECONDS = 60.0
-_START_DAEMON = f"from pyswarm.daemon.launch import detached; detached({DEFAULT_SOCKET!r})"
+_START_DAEMON = f"import pyswarm_orchestrator; from pyswarm.daemon.launch import detached; detached({DEFAULT_SOCKET!r})"
 _PODMAN = (
-    "import json, pathlib; from worker.executor.native.images.podman import podman_command; "
+    "import json, pathlib, pyswarm_orchestrator; from worker.executor.native.images.podman import podman_command; "
     f"print(json.dumps(podman_command(pathlib.Path('{DEFAULT_STATE_DIR}/native/images'))))"
 )
 _START_ENGINE = (
-    "import pathlib, sys; from pyswarm.tools.dev.init import start_engine; "
+    "import pathlib, sys, pyswarm_orchestrator; from pyswarm.tools.dev.init import start_engine; "
     "start_engine(pathlib.Path(sys.argv[1]), sys.argv[2])"
 )
 
@@ -106,7 +107,7 @@ class Host:
             *self._entering_cgroup(),
             *("nsenter", f"--net=/run/netns/{namespace}"),
             *("unshare", "--mount", "--uts", "--ipc", "--pid", "--fork", "--kill-child", "--mount-proc"),
-            *(sys.executable, "-m", "pyswarm.tools.dev.init", boot.dump()),
+            *(*module_command("pyswarm.tools.dev.init"), boot.dump()),
         ]
         with (self.disk / "init.log").open("ab") as log:
             outer = subprocess.Popen(

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pyswarm.installation import PACKAGES
+from pyswarm_orchestrator import PACKAGES
 from tests.support.lab.cluster import LONG_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.servers.versions import PROJECT
 from tests.support.waiting import wait_for
@@ -23,7 +23,7 @@ if "daemon" in __import__("sys").orig_argv:
 
 
 def install(folder: Path) -> None:
-    for package in PACKAGES:
+    for package in (*PACKAGES, "pyswarm_orchestrator"):
         shutil.copytree(PROJECT / package, folder / package)
 
 

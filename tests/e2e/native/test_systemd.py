@@ -16,7 +16,7 @@ from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 PROJECT = Path(__file__).parents[3]
-PACKAGES = ("core", "identity", "ingress", "manager", "proto", "pyswarm", "raft", "worker")
+PACKAGES = ("core", "identity", "ingress", "manager", "proto", "pyswarm", "pyswarm_orchestrator", "raft", "worker")
 LIBRARIES = "usr/local/lib/python3/pyswarm"
 IMPORT = f"""
 import pathlib, subprocess

@@ -1,9 +1,10 @@
 """Settings of the Python interpreter for the daemon."""
 
 import asyncio
-import ctypes
 import gc
 import sys
+
+from core import libc
 
 _COLLECTION_THRESHOLDS = (4_000, 5, 2_000)
 _SWITCH_INTERVAL = 0.0001
@@ -33,8 +34,7 @@ def tune_interpreter() -> None:
     gc.freeze()
     gc.set_threshold(*_COLLECTION_THRESHOLDS)
     sys.setswitchinterval(_SWITCH_INTERVAL)
-    if mallopt := getattr(ctypes.CDLL(None), "mallopt", None):
-        mallopt(_M_ARENA_MAX, 1)
+    libc.call("mallopt", _M_ARENA_MAX, 1)
 
 
 async def release_memory() -> None:
@@ -44,7 +44,6 @@ async def release_memory() -> None:
     threshold, because of the long pause. After many late imports, such as those of the manager, the objects are frozen
     like those of the first imports.
     """
-    malloc_trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
     collected_at, frozen_modules = 0, len(sys.modules)
     while True:
         await asyncio.sleep(_RELEASE_PERIOD)
@@ -52,8 +51,7 @@ async def release_memory() -> None:
         if blocks < _SMALL_HEAP and abs(blocks - collected_at) > _MIN_CHANGE:
             gc.collect()
             collected_at = sys.getallocatedblocks()
-            if malloc_trim is not None:
-                malloc_trim(0)
+            libc.call("malloc_trim", 0)
         if len(sys.modules) > frozen_modules + _MANY_MODULES:
             gc.freeze()
             frozen_modules = len(sys.modules)

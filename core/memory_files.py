@@ -1,12 +1,12 @@
 """Creates files that exist only in memory. Works only on Linux."""
 
-import ctypes
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from core import libc
+
 _CLOSE_ON_EXEC = 1
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 def create_memory_file(label: str) -> int:
@@ -14,11 +14,7 @@ def create_memory_file(label: str) -> int:
 
     `label` appears only in /proc. Builds of Python for an old C library, such as conda's, lack `os.memfd_create`.
     """
-    descriptor: int = _libc.memfd_create(label.encode(), _CLOSE_ON_EXEC)
-    if descriptor < 0:
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number))
-    return descriptor
+    return libc.call("memfd_create", label, _CLOSE_ON_EXEC)
 
 
 @contextmanager

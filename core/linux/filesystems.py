@@ -1,6 +1,5 @@
-"""Finds out on which kind of filesystem a path is and how full it is, and reserves space."""
+"""Finds out on which kind of filesystem a path is, and how full it is."""
 
-import ctypes
 import os
 import re
 from pathlib import Path
@@ -10,8 +9,6 @@ from core.model.paths import NETWORK_FILESYSTEMS
 
 _MOUNTS = Path("/proc/self/mountinfo")
 _ESCAPE = re.compile(r"\\([0-7]{3})")
-_KEEP_SIZE = 1
-"""FALLOC_FL_KEEP_SIZE."""
 
 
 class Usage(NamedTuple):
@@ -43,11 +40,6 @@ def space_of(path: Path) -> Space:
     size = Usage((disk.f_blocks - disk.f_bfree) * disk.f_frsize, disk.f_bavail * disk.f_frsize)
     inodes = Usage(disk.f_files - disk.f_ffree, disk.f_favail) if disk.f_files else Usage(0, 0)
     return Space(size, inodes)
-
-
-def reserve(descriptor: int, size: int) -> bool:
-    """Allocate the first `size` bytes of a file without changing its length. Return whether this has worked."""
-    return not ctypes.CDLL(None).fallocate(descriptor, _KEEP_SIZE, ctypes.c_int64(0), ctypes.c_int64(size))
 
 
 def is_on_network(path: Path) -> bool:

@@ -4,19 +4,21 @@ The kernel resolves each path in one step, so this is also safe while the contai
 Linux 5.6. All functions block, and raise OSError.
 """
 
-import ctypes
 import errno
 import os
 import stat
+import struct
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
+
+from core import libc
 
 _OPENAT2 = 437
 """The number of the system call openat2(2), which the C library does not offer."""
 _NO_MAGIC_LINKS, _IN_ROOT = 0x02, 0x10
 _ATTEMPTS = 100
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 @contextmanager
@@ -46,14 +48,10 @@ def read_inside(root: Path, path: str, limit: int) -> bytes:
 
 
 def _open(root: int, path: str, flags: int) -> int:
-    if "\0" in path:
-        raise OSError(errno.EINVAL, "a path cannot contain a null byte", path)
-    how = (ctypes.c_uint64 * 3)(flags | os.O_CLOEXEC, 0, _IN_ROOT | _NO_MAGIC_LINKS)
-    for _ in range(_ATTEMPTS):
-        descriptor: int = _libc.syscall(_OPENAT2, root, os.fsencode(path), how, ctypes.c_size_t(ctypes.sizeof(how)))
-        if descriptor >= 0:
-            return descriptor
+    how = struct.pack("3Q", flags | os.O_CLOEXEC, 0, _IN_ROOT | _NO_MAGIC_LINKS)
+    attempt = partial(libc.call, "syscall", _OPENAT2, root, path, how, len(how), path=path)
+    for _ in range(_ATTEMPTS - 1):
         # Any mount or rename on the host makes the kernel give up on a path with `..`.
-        if (number := ctypes.get_errno()) != errno.EAGAIN:
-            break
-    raise OSError(number, os.strerror(number), path)
+        with suppress(BlockingIOError):
+            return attempt()
+    return attempt()

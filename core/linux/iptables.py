@@ -4,13 +4,14 @@ A packet that one table drops cannot be accepted by another table. So exceptions
 be in pyswarm's own tables.
 """
 
-import ctypes
 import shutil
 import socket
+import struct
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from core import libc
 from core.errors import FailedPrecondition
 from core.programs import run_program
 
@@ -20,7 +21,6 @@ _LOCK_SECONDS = "5"
 _SOCKETS = {4: (socket.AF_INET, socket.IPPROTO_IP), 6: (socket.AF_INET6, socket.IPPROTO_IPV6)}
 _GET_INFO, _INFO_SIZE = 64, 84
 """The socket option IPT_SO_GET_INFO, and the size of its value."""
-_LIBC = ctypes.CDLL(None)
 
 
 def programs(version: int) -> Iterator[str]:
@@ -46,9 +46,10 @@ def legacy_sizes() -> list[bytes]:
         for table in {"filter", "nat"}.intersection(legacy_tables(version)):
             with suppress(OSError), socket.socket(family, socket.SOCK_RAW, socket.IPPROTO_RAW) as raw:
                 # The option's value is also its argument, which `socket.getsockopt` does not support.
-                info, size = ctypes.create_string_buffer(table.encode(), _INFO_SIZE), ctypes.c_uint32(_INFO_SIZE)
-                _LIBC.getsockopt(raw.fileno(), level, _GET_INFO, info, ctypes.byref(size))
-                found.append(info.raw)
+                info = bytearray(table.encode().ljust(_INFO_SIZE, b"\0"))
+                size = bytearray(struct.pack("I", _INFO_SIZE))
+                libc.call("getsockopt", raw.fileno(), level, _GET_INFO, info, size)
+                found.append(bytes(info))
     return sorted(found)
 
 

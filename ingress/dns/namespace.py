@@ -4,12 +4,12 @@ There, the sockets do not occupy port 53 of the host, and the host's firewall do
 deletes the namespace and its link when the relay ends.
 """
 
-import ctypes
 import os
 import socket
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
+from core import libc
 from core.linux.dns_link import DNS_LINK, DNS_MAC
 from core.programs import run_program
 
@@ -30,8 +30,6 @@ link set server address {DNS_MAC} arp off up
 route add default dev server mtu lock 576
 """
 
-_libc = ctypes.CDLL(None, use_errno=True)
-
 
 class ServerNamespace:
     """All methods but `close` raise OSError if the kernel refuses a step."""
@@ -45,7 +43,7 @@ class ServerNamespace:
         """Create the namespace and its link to the host, unless they exist."""
         if self._file is None:
             with _returning():
-                _check(_libc.unshare(_CLONE_NEWNET))
+                libc.call("unshare", _CLONE_NEWNET)
                 _ip(_ROUTING)
                 self._file = os.open(_CURRENT, os.O_RDONLY)
         if not self._link or self._link != _link_number():
@@ -59,8 +57,9 @@ class ServerNamespace:
     @contextmanager
     def entered(self) -> Iterator[None]:
         """Run the block in the namespace. Sockets that the block creates stay there. Call `connect` first."""
+        assert self._file is not None
         with _returning():
-            _check(_libc.setns(self._file, _CLONE_NEWNET))
+            libc.call("setns", self._file, _CLONE_NEWNET)
             yield
 
     def close(self) -> None:
@@ -73,19 +72,11 @@ class ServerNamespace:
 @contextmanager
 def _returning() -> Iterator[None]:
     """Move this thread back to its current namespace when the block ends."""
-    host = os.open(_CURRENT, os.O_RDONLY)
-    try:
-        yield
-    finally:
-        failed = _libc.setns(host, _CLONE_NEWNET)
-        os.close(host)
-        _check(failed)
-
-
-def _check(result: int) -> None:
-    if result:
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number))
+    with open(_CURRENT, "rb", buffering=0) as host:
+        try:
+            yield
+        finally:
+            libc.call("setns", host.fileno(), _CLONE_NEWNET)
 
 
 def _link_number() -> int:

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from core.files import create_private_file, move_file, sync_folder, write_all
-from core.linux.filesystems import reserve
+from core.linux.file_calls import reserve
 from proto import raft_pb2 as pb
 from raft import codec
 from raft.messages import Entry

@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 
 from core.files import make_private_folder
 from core.ids import is_id
+from core.linux import mounts
 from core.logs import logger
 from core.model import FileTarget, Mount, MountType, SecretOrConfig, SecretOrConfigKey, Task
 from core.model.secrets_and_configs import key_of, name_of, noun_of, references_of, target_of
@@ -141,7 +142,7 @@ def _write(mount_point: Path, files: Sequence[_File], root: tuple[int, int]) -> 
     if mount_point.is_mount():
         if tmpfs.is_read_only(mount_point):
             return
-        tmpfs.unmount(mount_point)
+        mounts.unmount(mount_point)
     _mount_writable(mount_point, _size(files), len(files))
     try:
         for number, file in enumerate(files):
@@ -180,7 +181,7 @@ def _remove(mount_point: Path) -> None:
     """Unmount and remove `mount_point`. If this fails, `sweep` tries again at the next start of the daemon."""
     try:
         if mount_point.is_mount():
-            tmpfs.unmount(mount_point)
+            mounts.unmount(mount_point)
         mount_point.rmdir()
     except FileNotFoundError:
         return

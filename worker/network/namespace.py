@@ -1,17 +1,16 @@
 """Runs functions in another network namespace."""
 
-import ctypes
 import os
 import threading
 from collections.abc import Callable
 from pathlib import Path
 from typing import TypeVar
 
+from core import libc
 from core.errors import FailedPrecondition
 
 T = TypeVar("T")
 _NETWORK_NAMESPACE = 0x40000000  # CLONE_NEWNET
-_LIBC = ctypes.CDLL(None, use_errno=True)
 
 
 def call_inside(pid: int, function: Callable[[], T]) -> T:
@@ -36,8 +35,7 @@ def new_namespace() -> int:
     """Return the descriptor of a new namespace. Raises OSError."""
 
     def create() -> int:
-        if _LIBC.unshare(_NETWORK_NAMESPACE):
-            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+        libc.call("unshare", _NETWORK_NAMESPACE)
         return os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
 
     return _in_new_thread(create)
@@ -64,12 +62,7 @@ def _in_new_thread(function: Callable[[], T]) -> T:
 
 def _enter(path: Path, title: str) -> None:
     try:
-        namespace = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+        with path.open("rb", buffering=0) as namespace:
+            libc.call("setns", namespace.fileno(), _NETWORK_NAMESPACE)
     except OSError as error:
         raise FailedPrecondition(f"{title} cannot be entered: {error}") from error
-    try:
-        if _LIBC.setns(namespace, _NETWORK_NAMESPACE):
-            reason = os.strerror(ctypes.get_errno())
-            raise FailedPrecondition(f"{title} cannot be entered: {reason}")
-    finally:
-        os.close(namespace)

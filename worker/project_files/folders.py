@@ -16,7 +16,7 @@ from pathlib import Path
 
 from core.docker.project_files import ROOT
 from core.files import make_private_folder, move_file, sync_folder
-from worker.project_files.syscalls import sync_filesystem
+from core.linux.file_calls import sync_filesystem
 
 Unpack = Callable[[Path], None]
 """Creates `ROOT` in the given folder."""

@@ -15,6 +15,7 @@ from core.docker.images import split_reference
 from core.docker.project_files import FILES_LABEL, ROOT, SINGLE_FILE_LABEL
 from core.errors import PyswarmError
 from core.ids import is_id
+from core.linux.file_calls import sync_filesystem
 from core.logs import logger
 from core.model import ContainerSpec, Mount, MountType, RunOptions, Task, TaskState, VolumeOptions
 from core.settings.labels import SUBPATH_VOLUMES
@@ -23,7 +24,6 @@ from worker.project_files import empty_folders
 from worker.project_files.archive import unpack
 from worker.project_files.folders import Folders
 from worker.project_files.subpaths import Subpaths
-from worker.project_files.syscalls import sync_filesystem
 from worker.project_files.updates import INTERRUPTED, Given, VolumeFiles
 from worker.task_errors import TaskError, TemporaryError
 from worker.volumes.engine import VOLUME_LABEL, EngineUnavailable

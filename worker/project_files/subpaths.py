@@ -12,7 +12,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path, PurePosixPath
 
 from core.files import make_private_folder
-from worker.project_files.syscalls import bind, unbind
+from core.linux.mounts import BIND, mount, unmount
 from worker.task_errors import TaskError
 
 
@@ -36,15 +36,15 @@ class Subpaths:
         place = self.source(task_id, number)
         with opened(data, subpath, root) as descriptor:
             if place.exists():
-                unbind(place)
+                unmount(place)
                 if place.is_dir() and not stat.S_ISDIR(os.fstat(descriptor).st_mode):
                     place.rmdir()
                     place.touch()
-                bind(descriptor, place)
+                mount(f"/proc/self/fd/{descriptor}", place, flags=BIND)
 
     def release(self, task_id: str) -> None:
         for place in list(self._folder.glob(f"{task_id}-*")):
-            unbind(place)
+            unmount(place)
             if place.is_dir():
                 place.rmdir()
             else:

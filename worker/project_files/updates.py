@@ -30,8 +30,8 @@ from core.docker.file_versions import (
 )
 from core.docker.project_files import PLACEHOLDERS
 from core.files import make_private_folder, replace_private_file
+from core.linux.file_calls import sync_filesystem
 from worker.project_files.subpaths import opened
-from worker.project_files.syscalls import sync_filesystem
 from worker.task_errors import TaskError
 from worker.volumes.disk import GIVEN, REPLACED
 from worker.volumes.image_trees import Destination

@@ -7,7 +7,6 @@ end, the file has the source's modification time, so that rsync only corrects it
 The functions block, and raise OSError.
 """
 
-import ctypes
 import errno
 import os
 import socket
@@ -22,6 +21,8 @@ from typing import BinaryIO, NamedTuple
 
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from core.linux.file_calls import punch_hole
+
 LARGE = 1024 * 1024
 """Smaller files are left to rsync."""
 _BLOCK = 8192
@@ -30,9 +31,6 @@ _KEY_SIZE, _DIGEST_SIZE, _NONCE = 16, 16, bytes(12)
 _OFFSET = struct.Struct("!q")
 _COMPLETE, _SKIPPED = -1, -2
 """These offsets end a file."""
-_PUNCH_HOLE = 3
-
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 class File(NamedTuple):
@@ -106,17 +104,13 @@ def _send_digests(sock: socket.socket, folder: Path, files: Sequence[File]) -> N
 def _write_blocks(incoming: BinaryIO, target: FileIO, file: File) -> None:
     while (offset := _OFFSET.unpack(_read(incoming, _OFFSET.size))[0]) >= 0:
         block = _read(incoming, min(_BLOCK, file.length - offset))
-        if block == bytes(_BLOCK) and _punch_hole(target, offset):
+        if block == bytes(_BLOCK) and punch_hole(target.fileno(), offset, _BLOCK):
             continue
         while block:
             count = os.pwrite(target.fileno(), block, offset)
             block, offset = block[count:], offset + count
     if offset == _COMPLETE:
         os.utime(target.fileno(), ns=(file.modified_at, file.modified_at))
-
-
-def _punch_hole(target: FileIO, offset: int) -> bool:
-    return not _libc.fallocate64(target.fileno(), _PUNCH_HOLE, ctypes.c_int64(offset), ctypes.c_int64(_BLOCK))
 
 
 def _blocks(file: FileIO, length: int) -> Iterator[tuple[int, memoryview]]:

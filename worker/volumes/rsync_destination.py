@@ -9,6 +9,7 @@ from subprocess import DEVNULL, PIPE
 from typing import Protocol
 
 from core.errors import ResourceExhausted, Unavailable
+from core.linux.file_calls import sync_filesystem
 from core.units import format_size
 from worker.volumes import rsync_blocks, rsync_files, rsync_jail, rsync_output
 from worker.volumes.rsync_blocks import File
@@ -81,7 +82,7 @@ class LocalDestination:
 
     async def store(self, stamps: Sequence[str], sync: bool) -> None:
         if sync:
-            await asyncio.to_thread(rsync_files.sync_filesystem, self._data)
+            await asyncio.to_thread(sync_filesystem, self._data)
         # This need not be atomic or durable: a missing or damaged stamp only causes another comparison.
         self._stamps.unlink(missing_ok=True)
         self._stamps.write_text("\n".join(stamps))

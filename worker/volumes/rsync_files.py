@@ -13,7 +13,6 @@ A stamp is stored only if each later write must change it:
 - A power cut can keep a write and lose its ctime. So stamps are valid only until the source's host restarts.
 """
 
-import ctypes
 import hashlib
 import os
 import stat
@@ -24,14 +23,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from core.clock import SECOND
+from core.linux.file_calls import filesystem_number
 
 TRACKED = frozenset({0xEF53, 0x58465342, 0x9123683E})
 """The numbers of ext4, XFS and btrfs in statfs(2)."""
 TIME_RESOLUTION = SECOND + SECOND // 10
 """ext4 with small inodes stores whole seconds, and the kernel's clock for files is a few milliseconds late."""
 _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
-
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 @dataclass
@@ -54,7 +52,7 @@ class Scan:
 def scan(folder: Path, source_id: str, stored: Set[str]) -> Scan:
     found = Scan()
     key = hashlib.blake2b(source_id.encode() + _BOOT_ID.read_bytes()).digest()
-    is_tracked = _filesystem(folder) in TRACKED
+    is_tracked = filesystem_number(folder) in TRACKED
     linked: set[int] = set()
     before = time.time_ns()
     for path, status in files(folder):
@@ -91,25 +89,3 @@ def files(folder: Path) -> Iterator[tuple[bytes, os.stat_result]]:
                     pending.append(entry.path)
                 elif stat.S_ISREG(status.st_mode):
                     yield entry.path[len(root) :], status
-
-
-def sync_filesystem(folder: Path) -> None:
-    """Write all changes of the folder's filesystem to disk. Raises OSError."""
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        check_call(_libc.syncfs(descriptor), folder)
-    finally:
-        os.close(descriptor)
-
-
-def check_call(result: int, path: Path) -> None:
-    """Raise OSError if a function of the C library has failed."""
-    if result:
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number), str(path))
-
-
-def _filesystem(folder: Path) -> int:
-    status = (ctypes.c_ulong * 32)()  # larger than struct statfs, whose first field is the type
-    check_call(_libc.statfs(os.fsencode(folder), status), folder)
-    return int(status[0])

@@ -4,14 +4,12 @@ The sending rsync has its own root folder, with only the system's programs and t
 a port on the child's own loopback interface. The receiving rsync is a daemon that changes its root to the destination.
 """
 
-import ctypes
 import fcntl
-import os
 import socket
 import struct
 from pathlib import Path
 
-from worker.volumes.rsync_files import check_call
+from core.linux.mounts import BIND, NO_DEVICES, READ_ONLY, REMOUNT, mount
 
 SCRATCH = Path("/sys")
 """A tmpfs covers this folder in the child's mount namespace. Every host has it, and the child needs nothing in it."""
@@ -39,22 +37,19 @@ RECEIVER = ("rsync", "--server", "--daemon", f"--config={_CONFIG}", ".")
 SENDER = ("unshare", f"--root={SENDER_ROOT}", "--wd=/", "rsync")
 
 _PROGRAMS = ("usr", "bin", "sbin", "lib", "lib64")
-_READ_ONLY, _NO_DEVICES, _REMOUNT, _BIND = 1, 4, 32, 4096
 _SET_INTERFACE_FLAGS, _UP = 0x8914, 1
-
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 def prepare() -> None:
-    _mount(Path("tmpfs"), SCRATCH, 0, b"tmpfs")
+    mount("tmpfs", SCRATCH, "tmpfs")
 
 
 def add_source(folder: Path) -> socket.socket:
     """Mount `folder` at SOURCE. Return the listening socket to which the sender connects."""
-    _bind(folder, SOURCE, _READ_ONLY)
+    _bind(folder, SOURCE, READ_ONLY)
     for name in _PROGRAMS:
         if (programs := Path("/", name)).is_dir():
-            _bind(programs, SENDER_ROOT / name, _READ_ONLY)
+            _bind(programs, SENDER_ROOT / name, READ_ONLY)
     listener = socket.socket(type=socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
     fcntl.ioctl(listener, _SET_INTERFACE_FLAGS, struct.pack("16sH22x", b"lo", _UP))
     listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -70,9 +65,5 @@ def add_destination(folder: Path) -> None:
 
 def _bind(folder: Path, target: Path, flags: int) -> None:
     target.mkdir(parents=True)
-    _mount(folder, target, _BIND)
-    _mount(folder, target, _BIND | _REMOUNT | _NO_DEVICES | flags)
-
-
-def _mount(source: Path, target: Path, flags: int, kind: bytes | None = None) -> None:
-    check_call(_libc.mount(os.fsencode(source), os.fsencode(target), kind, ctypes.c_ulong(flags), None), source)
+    mount(folder, target, flags=BIND)
+    mount(folder, target, flags=BIND | REMOUNT | NO_DEVICES | flags)

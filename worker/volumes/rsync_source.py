@@ -9,6 +9,7 @@ from pathlib import Path
 from subprocess import PIPE
 
 from core.errors import Unavailable
+from core.linux.file_calls import sync_filesystem
 from core.memory_files import create_memory_file
 from worker.volumes import rsync_blocks, rsync_files, rsync_jail, rsync_output
 from worker.volumes.rsync_blocks import LARGE, File
@@ -39,7 +40,7 @@ class Source:
     async def send(self, scan: Scan, *, may_change: bool, is_last: bool) -> None:
         """Run a round. Unless it `is_last`, it writes the copy to disk and stores the stamps for the next round."""
         if not is_last:
-            await asyncio.to_thread(rsync_files.sync_filesystem, rsync_jail.SOURCE)
+            await asyncio.to_thread(sync_filesystem, rsync_jail.SOURCE)
         await self._destination.store(scan.unchanged, sync=False)
         updated = await self._update_large_files(scan)
         if not scan.unchanged and not updated:

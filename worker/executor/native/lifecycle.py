@@ -13,17 +13,19 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from core.linux import mounts
 from core.linux.priority import remove_cpu_priority
 from core.logs import logger
 from core.model import RunOptions
 from core.settings.sidecars import NETWORK
-from worker.executor.native import logs, monitor, mounts, process, sidecars
+from worker.executor.native import logs, monitor, process, sidecars
 from worker.executor.native.compiled_filters import CompiledFilters
 from worker.executor.native.confinement.build import build_config
 from worker.executor.native.confinement.facts import Bind, Place
 from worker.executor.native.confinement.mounts import shm_options
 from worker.executor.native.container import NativeContainer
 from worker.executor.native.folder import TaskFolder
+from worker.executor.native.mounts import mount_overlay
 from worker.executor.native.network.tasks import Connection, TaskNetworks
 from worker.executor.native.records import State, Status, current_boot, write_json, write_state
 from worker.executor.native.volumes.tasks import TaskVolumes
@@ -171,7 +173,7 @@ class Lifecycle:
 def _mount_root(container: NativeContainer) -> None:
     folder = container.folder
     try:
-        mounts.mount_overlay(container.record.layers, folder.rootfs)
+        mount_overlay(container.record.layers, folder.rootfs)
     except OSError as error:
         raise TaskError(f"cannot mount the image with overlayfs in {folder.path}: {error.strerror}") from error
 

@@ -1,33 +1,14 @@
-"""Mounts and unmounts file systems, among them a container's root. Each function blocks, and may raise OSError."""
+"""Mounts a container's root, and checks the sources of bind mounts. Each function blocks, and may raise OSError."""
 
-import ctypes
-import errno
 import os
 import shutil
 from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
+from core.linux.mounts import mount
 from core.model import Mount
 from worker.task_errors import TaskError
-
-NO_SUID_DEV_EXEC = 2 | 4 | 8
-"""Flags for `mount`."""
-_DETACH = 2
-_NO_FOLLOW = 8
-_libc = ctypes.CDLL(None, use_errno=True)
-
-
-def mount(source: str | Path, target: Path, kind: str = "", flags: int = 0, options: str = "") -> None:
-    if _libc.mount(os.fsencode(source), os.fsencode(target), kind.encode(), ctypes.c_ulong(flags), options.encode()):
-        raise _error(target)
-
-
-def unmount(target: Path) -> None:
-    """Unmount `target` and all mounts below it, if it is a mount."""
-    failed = _libc.umount2(os.fsencode(target), _DETACH | _NO_FOLLOW)
-    if failed and ctypes.get_errno() not in (errno.EINVAL, errno.ENOENT):
-        raise _error(target)
 
 
 def mount_overlay(layers: Sequence[Path], target: Path) -> None:
@@ -55,8 +36,3 @@ def require_source(bind: Mount) -> None:
     """Raise TaskError if the source of a bind mount is missing, unless the mount asks for its creation."""
     if not (bind.bind and bind.bind.create_mountpoint) and not Path(bind.source).exists():
         raise TaskError(f'invalid mount config for type "bind": bind source path does not exist: {bind.source}')
-
-
-def _error(path: Path) -> OSError:
-    number = ctypes.get_errno()
-    return OSError(number, os.strerror(number), str(path))

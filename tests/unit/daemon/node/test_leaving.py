@@ -16,6 +16,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from core.ids import new_id
+from core.linux import mounts
 from identity.credentials import Credentials
 from identity.files import FILE_NAME, NodeKeys, save
 from ingress import process
@@ -28,7 +29,6 @@ from pyswarm.daemon.node.state import NODE_FILE, Membership, StateDir
 from tests.support.data.certificates import Issuer
 from tests.support.fakes.fake_engine import FakeEngine
 from tests.support.ports import free_port
-from worker.executor import tmpfs
 from worker.executor.docker import containers
 
 pytestmark = pytest.mark.slow
@@ -186,7 +186,7 @@ def test_secrets_that_cannot_be_unmounted_are_removed_by_the_next_wipe(
 
     with monkeypatch.context() as mounted:
         mounted.setattr(Path, "is_mount", lambda path: path == place)
-        mounted.setattr(tmpfs, "unmount", refuse)
+        mounted.setattr(mounts, "unmount", refuse)
         mounted.setattr(os, "unlink", unlink_except_secret)
         with capture_logs() as logged:
             wipe_state(state)

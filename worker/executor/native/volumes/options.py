@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from core.linux.mounts import BIND, RECURSIVE
 from worker.volumes.interfaces import VolumeError
 
 
@@ -14,7 +15,6 @@ class _Flag(NamedTuple):
     bits: int
 
 
-REMOUNT, BIND, RECURSIVE = 1 << 5, 1 << 12, 1 << 14
 _FLAGS = (
     _Flag("ro", "rw", 1 << 0),
     _Flag("nosuid", "suid", 1 << 1),

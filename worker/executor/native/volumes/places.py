@@ -13,8 +13,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from core.files import make_private_folder
-from worker.executor.native import mounts
-from worker.executor.native.volumes.options import BIND, RECURSIVE, REMOUNT, DeviceMount
+from core.linux import mounts
+from core.linux.mounts import BIND, RECURSIVE, REMOUNT
+from worker.executor.native.volumes.options import DeviceMount
 from worker.volumes.disk import mount_id
 from worker.volumes.interfaces import VolumeError
 

@@ -1,4 +1,4 @@
-"""Packs and unpacks the tar archives of `cp`, for the client and for native nodes.
+"""Packs the tar archives of `cp`, and unpacks all tar archives.
 
 Every path is opened relative to its folder, and no symbolic link is followed. So neither an archive nor a running
 container can lead these functions out of the folder that they get. They look up no names of users, because that would
@@ -145,6 +145,7 @@ class _Unpacker(NamedTuple):
             os.symlink(entry.linkname, name, dir_fd=parent)
             if self.keeps_owners:
                 os.chown(name, *self._owner_of(entry), dir_fd=parent, follow_symlinks=False)
+            os.utime(name, (entry.mtime, entry.mtime), dir_fd=parent, follow_symlinks=False)
         elif entry.islnk():
             target = self._parts_of(entry.linkname) or [CONTENT]
             with _entered(self.folder, target[:-1]) as target_parent:

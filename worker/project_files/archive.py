@@ -1,11 +1,12 @@
-"""Unpacks the archive of a project's file or folder."""
+"""Checks and unpacks the archive of a project's file or folder."""
 
 import os
 import shutil
 import tarfile
+import time
 from pathlib import Path
-from typing import IO
 
+from core.docker import tar_trees
 from core.docker.project_files import MAX_BYTES, MAX_ENTRIES, MAX_NAME, ROOT
 from core.units import format_size
 from worker.task_errors import TaskError
@@ -25,9 +26,12 @@ def unpack(archive: Path, folder: Path, root: tuple[int, int]) -> None:
             entries = _checked_entries(tar)
             _check_space(folder, sum(entry.size for entry in entries))
             for entry in entries:
-                _create(_path(folder, entry), entry, tar.extractfile(entry) if entry.isreg() else None)
-        for entry in reversed(entries):  # a new entry changes its folder's time
-            _set_attributes(_path(folder, entry), entry, root)
+                _adapt_to_node(entry, root)
+            descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+            try:
+                tar_trees.unpack(tar, descriptor, keeps_owners=True, entries=entries)
+            finally:
+                os.close(descriptor)
     except (tarfile.TarError, ValueError, OverflowError) as error:
         raise TaskError(f"the archive is invalid: {error}") from None
 
@@ -77,23 +81,10 @@ def _encoded(name: str) -> bytes:
     return name.encode("utf-8", "surrogateescape")
 
 
-def _path(folder: Path, entry: tarfile.TarInfo) -> bytes:
-    return os.path.join(os.fsencode(folder), _encoded(entry.name))
-
-
-def _create(path: bytes, entry: tarfile.TarInfo, data: IO[bytes] | None) -> None:
-    if data is not None:
-        with open(path, "xb") as file:
-            shutil.copyfileobj(data, file)
-    elif entry.isdir():
-        os.mkdir(path)
-    else:
-        os.symlink(_encoded(entry.linkname), path)
-
-
-def _set_attributes(path: bytes, entry: tarfile.TarInfo, root: tuple[int, int]) -> None:
-    os.lchown(path, root[0] + entry.uid, root[1] + entry.gid)
-    if not entry.issym():
-        os.chmod(path, entry.mode & 0o7777)
-    if entry.mtime:
-        os.utime(path, (entry.mtime, entry.mtime), follow_symlinks=False)
+def _adapt_to_node(entry: tarfile.TarInfo, root: tuple[int, int]) -> None:
+    """Give the entry the names, the owner and the time that it must have on this node."""
+    entry.name = os.fsdecode(_encoded(entry.name))
+    entry.linkname = os.fsdecode(_encoded(entry.linkname))
+    entry.uid += root[0]
+    entry.gid += root[1]
+    entry.mtime = entry.mtime or time.time()

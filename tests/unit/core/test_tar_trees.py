@@ -54,6 +54,7 @@ def test_copy_keeps_content_modes_times_and_links(tmp_path: Path, inside: Path, 
     (source / long_name).chmod(0o751)
     os.utime(source / long_name, (5, 5))
     (source / "link").symlink_to("../../outside")
+    os.utime(source / "link", (6, 6), follow_symlinks=False)
     source.chmod(0o555)
     descriptor = os.open(tmp_path, os.O_RDONLY)
     unpack_into(inside, b"".join(pack(descriptor, "source", packed_name)), root_name)
@@ -61,6 +62,7 @@ def test_copy_keeps_content_modes_times_and_links(tmp_path: Path, inside: Path, 
     file = inside / copy / "locked" / long_name
     assert (file.read_bytes(), file.stat().st_mode & 0o777, file.stat().st_mtime) == (content, 0o751, 5)
     assert (os.readlink(file.with_name("link")), file.parent.stat().st_mode & 0o777) == ("../../outside", 0o555)
+    assert file.with_name("link").lstat().st_mtime == 6
 
 
 @pytest.mark.parametrize(

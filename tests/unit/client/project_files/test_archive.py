@@ -105,6 +105,19 @@ def test_first_content_of_a_volume_keeps_times_and_modes(tmp_path):
     assert (described(content), (content / "sub").stat().st_mtime) == (described(folder), 5)
 
 
+@pytest.mark.skipif(os.getuid() != 0, reason="only root can change owners")
+def test_owners_are_relative_to_the_root_of_containers(tmp_path):
+    (tmp_path / "project").mkdir()
+    (tmp_path / "project/file").touch()
+    (tmp_path / "project/link").symlink_to("file")
+    os.lchown(tmp_path / "project/file", 7, 8)
+    (tmp_path / "project/file").chmod(0o4755)
+    content = unpacked(b"".join(scan(tmp_path / "project").chunks()), tmp_path, root=(1000, 2000))
+    found = [(content / name).lstat() for name in (".", "file", "link")]
+    assert [(status.st_uid, status.st_gid) for status in found] == [(1000, 2000), (1007, 2008), (1000, 2000)]
+    assert stat.S_IMODE(found[1].st_mode) == 0o4755
+
+
 def test_digest_does_not_depend_on_place_order_time_or_umask(tmp_path):
     other = project(tmp_path / "clone", NAMES[::-1], umask=0o002)
     os.utime(other / "plain", (5, 5))

@@ -19,14 +19,19 @@ def has_control_characters(text: str) -> bool:
     return _CONTROL.search(text) is not None or "\n" in text or "\t" in text
 
 
-def decode_text(data: bytes, name: str) -> str:
-    """Return the text with line feeds as line ends.
+def decode(data: bytes, errors: str = "strict") -> str:
+    """Return UTF-8, or UTF-16 with a byte-order mark, as text without the mark. `errors` is as in `bytes.decode`."""
+    is_utf_16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    return data.decode("utf-16" if is_utf_16 else "utf-8-sig", errors)
 
-    The data is UTF-8, or UTF-16 with a byte-order mark. Otherwise, raise InvalidArgument, which calls the data `name`.
+
+def decode_text(data: bytes, name: str) -> str:
+    """Return the result of `decode` with line feeds as line ends.
+
+    If the data is no text, raise InvalidArgument, which calls it `name`.
     """
-    encoding = "utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
     try:
-        text = data.decode(encoding)
+        text = decode(data)
     except UnicodeDecodeError:
         text = "\0"
     if "\0" in text:

@@ -8,6 +8,7 @@ MAX_USERS = 50
 """HAProxy computes each hash once when it loads its configuration."""
 _MAX_COST, _MAX_ROUNDS = 8, 20_000
 """Either takes about 20 ms, in which a thread of HAProxy serves no other request."""
+_LINE_END = re.compile(r"\r\n?|\n")
 _USER = re.compile(r"[A-Za-z0-9_.@+-]{1,64}")
 _BCRYPT = re.compile(r"\$2[aby]\$(0[4-9]|[12][0-9]|3[01])\$[./A-Za-z0-9]{53}")
 _SHA = re.compile(r"\$[56]\$(?:rounds=([1-9][0-9]{3,8})\$)?[./A-Za-z0-9]{1,16}\$(?:[./A-Za-z0-9]{43}){1,2}")
@@ -17,7 +18,7 @@ _ADVICE = "make each line with `htpasswd -nB USER`, or take the hash from `opens
 def parse_users(text: str) -> dict[str, str]:
     """Return the hashes in htpasswd lines by their users. Raise InvalidArgument, which quotes nothing of the text."""
     users: dict[str, str] = {}
-    for number, line in enumerate(map(str.strip, text.split("\n")), 1):
+    for number, line in enumerate(map(str.strip, _LINE_END.split(text)), 1):
         if not line or line.startswith("#"):
             continue
         user, colon, hashed = line.partition(":")

@@ -8,7 +8,7 @@ from core.model import Service
 from core.model.routes import Route
 from core.settings.passwords import parse_users
 from core.settings.service import settings_of
-from core.text import decode_text
+from core.text import decode
 from manager.state.store import View
 
 
@@ -19,8 +19,10 @@ def password_lines(view: View, name: str, data: bytes | None = None) -> str:
             f"secret {name} of a route's password not found: create it with "
             f"`htpasswd -nB USER | pyswarm secret create {name} -`"
         )
+    # A comment may have any encoding.
+    text = decode(secret.spec.data if data is None else data, errors="replace")
     try:
-        users = parse_users(_text_of(secret.spec.data if data is None else data))
+        users = parse_users(text)
     except InvalidArgument as error:
         raise InvalidArgument(f"secret {name} cannot be a route's password: {error.message}") from None
     return "\n".join(map(":".join, users.items()))
@@ -39,10 +41,3 @@ def protected_by(view: View, name: str) -> list[tuple[Service, Route]]:
     """Return the routes whose password is in the secret, with their services."""
     routes = ((service, route) for service in view.services() for route in settings_of(service.spec).routes)
     return [(service, route) for service, route in routes if route.password.lower() == name.lower()]
-
-
-def _text_of(data: bytes) -> str:
-    try:
-        return decode_text(data, "the users")
-    except InvalidArgument:  # a comment may have any encoding
-        return data.decode(errors="replace")

@@ -10,6 +10,7 @@ from functools import partial
 from pathlib import Path
 
 from core.errors import FailedPrecondition, InvalidArgument, NotFound, PyswarmError
+from core.text import decode
 from pyswarm.client.connection import Client
 from pyswarm.client.gateway.job import job_key
 from pyswarm.client.ssh.address import SshAddress, parse_address
@@ -84,7 +85,7 @@ class Contexts:
     def current(self) -> str:
         """Return the name that `use` has stored."""
         try:
-            return self._current.read_text("utf-8-sig", "replace").strip() or DEFAULT
+            return decode(self._current.read_bytes(), errors="replace").strip() or DEFAULT
         except (FileNotFoundError, NotADirectoryError, PermissionError):  # HOME may be missing, or another user's
             return DEFAULT
 

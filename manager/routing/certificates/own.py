@@ -2,7 +2,6 @@
 
 import base64
 import binascii
-import codecs
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
@@ -14,6 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, load_der_private_key
 
 from core.errors import InvalidArgument
+from core.text import decode
 from identity.keys import SigningKey, key_pem
 from manager.routing.certificates.pem import covers, names_of, not_covered, show_time, validity_of
 
@@ -106,8 +106,7 @@ def _blocks(name: str, data: bytes) -> Iterator[tuple[str, bytes]]:
         raise InvalidArgument(f"{name} is larger than {MAX_SIZE >> 10} KiB: keep only the key and its chain")
     if not data.strip():
         raise InvalidArgument(f"{name} has an empty file: give the certificate and its key in PEM")
-    is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # PowerShell's `>` writes this
-    parts = _BEGIN.split(data.decode("utf-16" if is_utf16 else "latin-1", errors="replace"))
+    parts = _BEGIN.split(decode(data, errors="replace"))  # the text between the blocks may have any encoding
     if len(parts) == 1:
         raise InvalidArgument(
             f"{name} is not in PEM: convert it with `openssl x509 -inform der` or `openssl pkcs12 -nodes`"

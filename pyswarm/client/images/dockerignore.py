@@ -22,7 +22,7 @@ class Ignored:
     """Paths are relative to the context, and use `/`. Raises InvalidArgument for a malformed pattern."""
 
     def __init__(self, text: str) -> None:
-        lines = (line.strip() for line in text.removeprefix("\ufeff").split("\n") if not line.startswith("#"))
+        lines = (line.strip() for line in text.split("\n") if not line.startswith("#"))
         self._patterns = [_parsed(line) for line in lines if line]
 
     def has(self, path: str) -> bool:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from core.docker.oci import canonical_json, digest_of
 from core.errors import FailedPrecondition, InvalidArgument
+from core.text import decode
 from pyswarm.client.compose.builds import Build
 from pyswarm.client.images.context import UMASKS, Context
 from pyswarm.client.images.dockerignore import Ignored
@@ -126,7 +127,7 @@ def _read_text(path: Path) -> str:
     # Converting is not enough: Docker reads some ignore files itself, and would copy what they exclude.
     if b"\0" in data:
         raise InvalidArgument(f"Docker cannot read {path}, which seems to have UTF-16 text: save it as UTF-8")
-    return data.decode(errors="replace")
+    return decode(data, errors="replace")
 
 
 def _ignored(text: str, path: Path) -> Ignored:

@@ -1,6 +1,5 @@
 """Reads text from files and from standard input. Each has a limit, and no more than that is read."""
 
-import codecs
 from pathlib import Path
 from typing import BinaryIO
 
@@ -36,12 +35,9 @@ def read_all(stream: BinaryIO, what: str, max_size: int = _MAX_SIZE) -> str:
 def read_line(stream: BinaryIO, what: str) -> str:
     """Return the first line without its line end. Do not wait for later lines.
 
-    Encodings and errors are the same as in `read_text`.
+    The line is UTF-8. Errors are the same as in `read_text`.
     """
     data = stream.readline(_MAX_SIZE + 1)
-    if data.startswith(codecs.BOM_UTF16_LE):
-        # In UTF-16, a line feed has two bytes, but `readline` stops after the first byte.
-        data += stream.read(1)
     return _decoded(data, f"{what} from standard input", _MAX_SIZE).partition("\n")[0]
 
 

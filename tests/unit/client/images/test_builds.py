@@ -47,6 +47,13 @@ def test_file_that_powershell_wrote_or_extended_in_utf_16_is_refused(inputs, tmp
         inputs(context=".")
 
 
+def test_first_pattern_counts_behind_a_byte_order_mark(inputs, tmp_path):
+    (tmp_path / ".dockerignore").write_text(".env\r\n", "utf-8-sig")
+    before = inputs(context=".").digest
+    (tmp_path / ".env").write_text("PASSWORD=hidden")
+    assert inputs(context=".").digest == before
+
+
 def test_keys_become_flags_and_no_secret_is_in_the_command_line(inputs, tmp_path):
     found = inputs(
         args={"PASSWORD": "hidden", "DOCKER_HOST": "tcp://other", "HTTP_PROXY": "hidden"},

@@ -19,7 +19,7 @@ from pyswarm.client.images.dockerignore import Ignored
         ("a+(b)\n\\*", "a+(b) *", "aab c"),
         ("*.md\n!README*.md\nREADME-secret.md", "a.md README-secret.md", "README.md"),
         ("*\n! src", "a .git/b", "src src/a"),
-        ("\ufeff# a\r\n b \r\n\r\n #c", "b #c", "a"),
+        ("# a\r\n b \r\n\r\n #c", "b #c", "a"),
         (".\n/", "", "a .a"),
     ],
 )

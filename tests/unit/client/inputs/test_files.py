@@ -25,7 +25,11 @@ def test_text_is_read_with_all_common_encodings_and_line_ends(tmp_path: Path, da
     (tmp_path / "file").write_bytes(data)
     assert read_text(tmp_path / "file") == TEXT
     assert read_env_file(str(tmp_path / "file")) == ["A=Größe ", "B=2"]
-    assert read_line(BytesIO(data), "the key") == "A=Größe "
+
+
+@pytest.mark.parametrize("form", [form for form in SAVED if "UTF-16" not in form])
+def test_line_of_standard_input_has_no_mark_and_no_line_end(form: str) -> None:
+    assert read_line(BytesIO(SAVED[form]), "the key") == "A=Größe "
 
 
 def test_file_with_line_feeds_is_split_only_at_line_feeds(tmp_path: Path) -> None:
@@ -49,8 +53,9 @@ def test_error_names_the_file_and_the_reason(tmp_path: Path) -> None:
     with pytest.raises(EnvFileError) as failure:
         read_env_file(str(missing))
     assert failure.value.message == f"cannot read {missing}: No such file or directory"
-    with pytest.raises(InvalidArgument, match="cannot read the key from standard input: it is not UTF-8 text"):
-        read_line(BytesIO(b"\xff\n"), "the key")
+    for data in (b"\xff\n", SAVED["UTF-16, little-endian"]):
+        with pytest.raises(InvalidArgument, match="cannot read the key from standard input: it is not UTF-8 text"):
+            read_line(BytesIO(data), "the key")
 
 
 @pytest.mark.parametrize(

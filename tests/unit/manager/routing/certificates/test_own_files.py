@@ -32,6 +32,7 @@ FORMS: dict[str, Callable[[Files], list[bytes]]] = {
     "indented": lambda files: [files.both.replace(b"\n", b" \n    ")],
     "one line": lambda files: [files.both.replace(b"\n", b"")],
     "pkcs12 output": lambda files: [files.both.replace(b"-----BEGIN", "Bag Attributes: Zoë\n-----BEGIN".encode())],
+    "comment in Latin-1": lambda files: ["friendlyName: Zoë\n".encode("latin-1") + files.both],
     "EC parameters": lambda files: [PARAMETERS + files.both],
     "repeated blocks": lambda files: [files.leaf + files.both, files.both],
 }

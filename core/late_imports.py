@@ -1,6 +1,7 @@
 """Imports modules that a process does not need at its start."""
 
 import asyncio
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from importlib import import_module
 from types import ModuleType
@@ -22,3 +23,15 @@ async def import_late(module: str) -> ModuleType:
         raise Unavailable(
             f"cannot load the module {module}: {error!r}. If pyswarm was updated, restart the daemon"
         ) from error
+
+
+def resolve_lazy_imports() -> None:
+    """Run the lazy imports of all loaded modules, and of the modules that these load."""
+    visited: set[str] = set()
+    while names := sys.modules.keys() - visited:
+        for name in names:
+            module = sys.modules[name]
+            for key, value in list(getattr(module, "__dict__", {}).items()):
+                if type(value).__name__ == "lazy_import":
+                    getattr(module, key)
+        visited |= names

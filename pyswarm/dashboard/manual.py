@@ -4,10 +4,14 @@ import asyncio
 import html
 import posixpath
 import re
+from collections.abc import Mapping
 from functools import cache
 
 from aiohttp import web
 from markdown import markdown
+from markdown.extensions.fenced_code import FencedCodeExtension
+from markdown.extensions.tables import TableExtension
+from markdown.extensions.toc import TocExtension
 
 from pyswarm.common.manual import manual_files
 
@@ -38,13 +42,19 @@ _PAGE = """<!doctype html>
 async def send_manual(request: web.Request) -> web.Response:
     """Respond with the page or picture whose name is the request's path, such as `/docs/guides/failover.md`."""
     name = request.path.removeprefix("/")
-    file = manual_files().get(name)
-    if file is not None and file.suffix == ".md":
+    content = manual_contents().get(name)
+    suffix = posixpath.splitext(name)[1]
+    if content is not None and suffix == ".md":
         return web.Response(text=await asyncio.to_thread(page_of, name), content_type="text/html")
-    if file is not None and file.suffix in _PICTURES:
-        picture = await asyncio.to_thread(file.read_bytes)
-        return web.Response(body=picture, content_type=_PICTURES[file.suffix], headers=_PICTURE_POLICY)
+    if content is not None and suffix in _PICTURES:
+        return web.Response(body=content, content_type=_PICTURES[suffix], headers=_PICTURE_POLICY)
     raise web.HTTPNotFound
+
+
+@cache
+def manual_contents() -> Mapping[str, bytes]:
+    """Read all files of the manual, which have about 1 MB."""
+    return {name: file.read_bytes() for name, file in manual_files().items()}
 
 
 @cache
@@ -55,9 +65,9 @@ def page_of(name: str) -> str:
         target = posixpath.normpath(posixpath.join(posixpath.dirname(name), link[1]))
         return link[0] if target in manual_files() else "<a"
 
-    source = manual_files()[name].read_text(encoding="utf-8")
+    source = manual_contents()[name].decode()
     # The pages' policy forbids the attribute `style`, with which columns are aligned by default.
-    settings = {"tables": {"use_align_attribute": True}}
-    content = markdown(source, extensions=["tables", "toc", "fenced_code"], extension_configs=settings)
+    tables = TableExtension(use_align_attribute=True)
+    content = markdown(source, extensions=[tables, TocExtension(), FencedCodeExtension()])
     title = source.partition("\n")[0].lstrip("# ")
     return _PAGE.format(title=html.escape(title), content=_RELATIVE_LINK.sub(checked, content))

@@ -6,16 +6,23 @@ import os
 import signal
 import socket
 import sys
+from importlib import import_module
 
+from core.late_imports import resolve_lazy_imports
 from core.logs import configure
 from core.module_copies import copy_modules, imported_packages
 from pyswarm.common.gateway import GATEWAY_USER
+from pyswarm.dashboard.manual import manual_contents
 from pyswarm.gateway.server import Server, Settings
+
+_LATE_MODULES = ("ast", "concurrent.futures.thread", "core.settings.cron_times", "encodings.idna", "unicodedata")
+"""The modules that functions import. tests/dashboard/test_gateway_files.py names missing ones."""
 
 
 async def _serve(listener: socket.socket, daemon_socket: str) -> None:
     server = Server(daemon_socket)
     lines, _writer = await asyncio.open_unix_connection(sock=socket.socket(fileno=0), limit=1 << 20)
+    _read_installation()
     os.setgroups([])
     os.setgid(GATEWAY_USER)
     os.setuid(GATEWAY_USER)
@@ -23,6 +30,14 @@ async def _serve(listener: socket.socket, daemon_socket: str) -> None:
     async with server.serving(listener):
         while line := await lines.readline():
             server.configure(Settings(**json.loads(line)))
+
+
+def _read_installation() -> None:
+    """Load all that the gateway needs of Python and pyswarm, whose files only root may be able to read."""
+    for module in _LATE_MODULES:
+        import_module(module)
+    manual_contents()
+    resolve_lazy_imports()
 
 
 def _close_input() -> None:

@@ -1,10 +1,16 @@
 """Run the gateway's dashboard for a cluster in memory, with a fake engine."""
 
+import socket
 import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
+
+import aiohttp
+from aiohttp import ClientWebSocketResponse
+from aiohttp.abc import AbstractResolver, ResolveResult
 
 from core.ids import new_id
 from core.model import ContainerSpec, Network, NetworkSpec, Quota, ServiceSpec, TaskSpec, User
@@ -17,12 +23,14 @@ from tests.support.gateway import RunningGateway, gateway_for
 
 EXEC_ID = "e" * 64
 PASSWORD = "hunter2"
+SHELL = {"target": "shop_web", "size": [24, 80]}
 
 
 @dataclass
 class Hosted:
     gateway: RunningGateway
     engine: FakeEngine
+    node: FakeNode
 
     @property
     def base(self) -> str:
@@ -53,4 +61,45 @@ async def run_hosted(folder: Path, **settings: object) -> AsyncIterator[Hosted]:
                 task = TaskSpec(container=container, networks=(NetworkReference(network_id),))
                 service = ServiceSpec(f"{name}_web", labels=labels, task=task, replicas=1)
                 await cluster.control.create_service(service, new_id().encode())
-            yield Hosted(gateway, engine)
+            yield Hosted(gateway, engine, node)
+
+
+class Loopback(AbstractResolver):
+    async def resolve(self, host: str, port: int = 0, family: int = socket.AF_INET) -> list[ResolveResult]:
+        return [ResolveResult(hostname=host, host="127.0.0.1", port=port, family=socket.AF_INET, proto=0, flags=0)]
+
+    async def close(self) -> None:
+        pass
+
+
+class Caller:
+    """Sends what the pages send."""
+
+    def __init__(self, hosted: Hosted, session: aiohttp.ClientSession) -> None:
+        self.session = session
+        self._hosted = hosted
+
+    async def token(self, name: str, *grants: str) -> str:
+        return (await self._hosted.gateway.add_user(name, *grants)).secret
+
+    async def post(self, path: str, token: str, body: object = None, **headers: str) -> tuple[int, Any]:
+        headers = {"Authorization": f"Bearer {token}", **headers}
+        async with self.session.post(path, json=body or {}, headers=headers) as got:
+            assert "Set-Cookie" not in got.headers
+            return got.status, await got.json()
+
+    async def open(self, path: str, token: str, **first: object) -> ClientWebSocketResponse:
+        opened = await self.session.ws_connect(path, origin=self._hosted.base)
+        await opened.send_json({"key": token, **first})
+        return opened
+
+    async def shell(self, token: str) -> ClientWebSocketResponse:
+        status, created = await self.post("/exec", token, SHELL)
+        assert status == 200, created
+        return await self.open("/exec/stream", token, id=created["id"], size=[30, 100])
+
+
+async def view_where(tab: ClientWebSocketResponse, condition: Any) -> Any:
+    while not condition(view := (await tab.receive_json())["view"]):
+        pass
+    return view

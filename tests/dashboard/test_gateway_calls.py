@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import socket
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
@@ -10,56 +9,19 @@ from typing import Any
 
 import aiohttp
 import pytest
-from aiohttp import ClientWebSocketResponse, WSMsgType
-from aiohttp.abc import AbstractResolver, ResolveResult
+from aiohttp import WSMsgType
 
 from core.model import User
 from pyswarm.dashboard.views.buttons import fingerprint
 from pyswarm.gateway.daemon import UserSocket
 from pyswarm.gateway.limits import Failures
-from tests.dashboard.gateways import EXEC_ID, PASSWORD, Hosted, run_hosted
+from tests.dashboard.gateways import EXEC_ID, PASSWORD, SHELL, Caller, Hosted, Loopback, run_hosted, view_where
 from tests.support.commands.pyswarm_cli import COMMAND, PyswarmCli
 from tests.support.ports import free_port
 from tests.support.waiting import eventually
 
 CALLS = ("/plan", "/change", "/me", "/logout", "/invitation", "/exec")
 SOCKETS = ("/live", "/exec/stream")
-SHELL = {"target": "shop_web", "size": [24, 80]}
-
-
-class Loopback(AbstractResolver):
-    async def resolve(self, host: str, port: int = 0, family: int = socket.AF_INET) -> list[ResolveResult]:
-        return [ResolveResult(hostname=host, host="127.0.0.1", port=port, family=socket.AF_INET, proto=0, flags=0)]
-
-    async def close(self) -> None:
-        pass
-
-
-class Caller:
-    """Sends what the pages send."""
-
-    def __init__(self, hosted: Hosted, session: aiohttp.ClientSession) -> None:
-        self.session = session
-        self._hosted = hosted
-
-    async def token(self, name: str, *grants: str) -> str:
-        return (await self._hosted.gateway.add_user(name, *grants)).secret
-
-    async def post(self, path: str, token: str, body: object = None, **headers: str) -> tuple[int, Any]:
-        headers = {"Authorization": f"Bearer {token}", **headers}
-        async with self.session.post(path, json=body or {}, headers=headers) as got:
-            assert "Set-Cookie" not in got.headers
-            return got.status, await got.json()
-
-    async def open(self, path: str, token: str, **first: object) -> ClientWebSocketResponse:
-        opened = await self.session.ws_connect(path, origin=self._hosted.base)
-        await opened.send_json({"key": token, **first})
-        return opened
-
-    async def shell(self, token: str) -> ClientWebSocketResponse:
-        status, created = await self.post("/exec", token, SHELL)
-        assert status == 200, created
-        return await self.open("/exec/stream", token, id=created["id"], size=[30, 100])
 
 
 @pytest.fixture
@@ -73,12 +35,6 @@ async def caller(hosted: Hosted) -> AsyncIterator[Caller]:
     connector = aiohttp.TCPConnector(ssl=hosted.gateway.tls, resolver=Loopback())
     async with aiohttp.ClientSession(hosted.base, connector=connector) as session:
         yield Caller(hosted, session)
-
-
-async def view_where(tab: ClientWebSocketResponse, condition: Any) -> Any:
-    while not condition(view := (await tab.receive_json())["view"]):
-        pass
-    return view
 
 
 async def test_calls_need_a_token_and_the_own_origin(hosted: Hosted, caller: Caller):

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 
 from core.clock import SECOND
+from core.errors import InvalidArgument
 from core.settings.autoscale import LABEL as AUTOSCALE
 from core.settings.cron import time_in_zone, valid_cron
 from core.units import format_duration
@@ -13,8 +14,12 @@ from pyswarm.common import api
 
 
 def zoned_time(moment: str, timezone: str = "UTC") -> str:
-    """Return a time of the API like `2027-01-15 02:30:00 CET`."""
-    return time_in_zone(int(seconds_of(moment)) * SECOND, timezone)
+    """Return a time of the API like `2027-01-15 02:30:00 CET`. It is in UTC if this process cannot read the zone."""
+    time = int(seconds_of(moment)) * SECOND
+    try:
+        return time_in_zone(time, timezone)
+    except InvalidArgument:
+        return time_in_zone(time, "UTC")
 
 
 def schedule_line(service: api.Service) -> str:

@@ -1,6 +1,7 @@
 """Writes a layout as HAProxy's configuration.
 
-The configuration is valid for HAProxy 2.6 to 3.2. Its paths are relative to the folder of the router task.
+The configuration is valid for HAProxy 2.6 to 3.5. Its paths are relative to the folder of the router task, except
+those of servers' sockets: from 3.5 on, the worker leaves that folder after its start.
 """
 
 import re
@@ -12,6 +13,8 @@ from core.settings.routes import CHALLENGE_PATH, H2C, HEALTH_PATH, HTTPS, LOCAL_
 from worker.router import holding, rate_limits, sampling, streams
 from worker.router.layout import PEERS, Layout, Server, networks_of
 
+FOLDER = "/run/pyswarm-router"
+"""The task's folder in its container. HAProxy's variable SOCKETS can name another folder for the sockets."""
 CONFIG_FOLDER, SOCKET_FOLDER = "config", "sockets"
 CONFIG = f"{CONFIG_FOLDER}/haproxy.cfg"
 MAP = f"{CONFIG_FOLDER}/routes.map"
@@ -53,8 +56,10 @@ _HAND_OVER_ADDRESS = "127.0.0.80"
 # Only failed connections are retried: `retry-on empty-response` copies each request, which costs a fifth of the speed.
 # The default window of HTTP/2 allows an upload only 64 kB for each round trip.
 # With zero-copy forwarding, HAProxy 3.0 can stall a client's connection after a task has ended during an upload.
+# Without `chroot /`, the worker of 3.5 enters an empty root folder, where it finds no socket.
 _PROCESS = f"""\
 global
+  presetenv SOCKETS {FOLDER}/{SOCKET_FOLDER}
   stats socket unix@{WORKER_SOCKET} mode 600 level admin
   stats timeout 24d
   mworker-max-reloads 10
@@ -65,6 +70,9 @@ global
   tune.h2.initial-window-size 524288
 .if version_atleast(2.9) && version_before(3.2)
   tune.disable-zero-copy-forwarding
+.endif
+.if version_atleast(3.5)
+  chroot /
 .endif
   ssl-load-extra-files none
   ssl-default-bind-options ssl-min-ver TLSv1.2
@@ -122,13 +130,13 @@ _NEW_CONNECTION = f"""\
 
 # Before 3.0, and where `Connection: close` does not work, the request passes the frontend a second time. It is then the
 # first request of a new connection, and those reuse no connection to a task.
-_SECOND_PASS = f"""\
+_TO_FRONTEND = """\
   no option redispatch
   http-request set-log-level silent
   http-request unset-var(txn.attributes)
   use-server %[so_name] if TRUE
-  server http unix@{SOCKET_FOLDER}/http send-proxy-v2
-  server https unix@{SOCKET_FOLDER}/https send-proxy-v2
+  server http "unix@$SOCKETS/http" send-proxy-v2
+  server https "unix@$SOCKETS/https" send-proxy-v2
 """
 
 # HAProxy's compression holds back the last bytes of a stream, and no rule can turn it off for one response. So these
@@ -157,8 +165,8 @@ _ASSETS = """\
   acl is_document res.hdr(content-type) -m reg -i html|json
   http-response allow if !from_fallback || {{ status 404 }} || {{ status 200 206 304 }} !is_document
   http-response return status 404 content-type text/plain string "Not found.\\n"
-  server active unix@{folder}/{scheme} id 1 send-proxy-v2
-  server fallback unix@{folder}/{scheme}-fallback id 2 send-proxy-v2
+  server active "unix@$SOCKETS/{scheme}" id 1 send-proxy-v2
+  server fallback "unix@$SOCKETS/{scheme}-fallback" id 2 send-proxy-v2
 """
 
 # The listeners' names are the URL schemes. `tcp-ut` exempts clients from the container's low tcp_retries2.
@@ -472,19 +480,19 @@ def server_options(server: Server) -> str:
 
 def _passing_backends() -> Iterator[str]:
     """Yield the backends that lead to the frontend again."""
-    bodies = {f"assets-{scheme}": _ASSETS.format(scheme=scheme, folder=SOCKET_FOLDER) for scheme in ("http", "https")}
-    bodies["second-pass"] = f"  option http-server-close\n{_SECOND_PASS}"
+    bodies = {f"assets-{scheme}": _ASSETS.format(scheme=scheme) for scheme in ("http", "https")}
+    bodies["second-pass"] = f"  option http-server-close\n{_TO_FRONTEND}"
     for name, body in bodies.items():
         yield f"backend {name}\n{body}{_RESTORE_TYPE}"
         yield f"backend {name}-gzip\n{_GZIP}{body}{_RESTORE_TYPE}"
-    yield f"backend reused-gzip\n  default-server {_POOL}\n{_GZIP}{_SECOND_PASS}{_RESTORE_TYPE}"
+    yield f"backend reused-gzip\n  default-server {_POOL}\n{_GZIP}{_TO_FRONTEND}{_RESTORE_TYPE}"
 
 
 def _relayed(balancers: str) -> str:
     """Return the proxy for the connections of relays. `balancers` has the lines of the ACL."""
     servers = []
     for name in ("http", "https", "drained"):
-        address = f"unix@{SOCKET_FOLDER}/relayed-{name}"
+        address = f'"unix@$SOCKETS/relayed-{name}"'
         servers += [f"  server {name} {address} send-proxy-v2", f"  server {name}-balancer {address}"]
     return f"listen relayed\n{balancers}{_RELAYED}{_lines(servers)}"
 

@@ -12,7 +12,6 @@ USER = 65529
 """Also the group. Distributions and systemd assign this id to nobody, so no other process can read HAProxy's memory."""
 FOLDER_SIZE = 256 << 20
 FOLDER_FILES = 20_000
-_FOLDER = "/run/pyswarm-router"
 _CPU_SHARES = 8192
 """Other containers have 1,024. The OOM score is set after the start, because some hosts forbid a negative one."""
 _SYSCTLS = {"net.ipv4.tcp_retries2": "4"}
@@ -29,12 +28,12 @@ def with_haproxy(task: Task, task_folder: Path) -> Task:
         command=config.COMMAND,
         args=(),
         env=tuple(f"{name}={value}" for name, value in variables.items()),
-        dir=_FOLDER,
+        dir=config.FOLDER,
         user=f"{USER}:{USER}",
         stop_signal="SIGUSR1",  # HAProxy then finishes its requests
-        mounts=tuple(
-            Mount(MountType.BIND, str(task_folder / name), f"{_FOLDER}/{name}", read_only=name == config.CONFIG_FOLDER)
-            for name in (config.CONFIG_FOLDER, config.SOCKET_FOLDER)
+        mounts=(
+            _mount(task_folder, config.CONFIG_FOLDER, read_only=True),
+            _mount(task_folder, config.SOCKET_FOLDER, read_only=False),
         ),
         read_only=True,
         health_check=HealthCheck(test=("NONE",)),
@@ -44,3 +43,7 @@ def with_haproxy(task: Task, task_folder: Path) -> Task:
         run_options=RunOptions(cpu_shares=_CPU_SHARES),
     )
     return replace(task, spec=replace(task.spec, container=container))
+
+
+def _mount(task_folder: Path, name: str, read_only: bool) -> Mount:
+    return Mount(MountType.BIND, str(task_folder / name), f"{config.FOLDER}/{name}", read_only=read_only)

@@ -226,7 +226,11 @@ class RouterNode:
         if not self.state.version:
             await self.apply()
         await self.proxy.prepare(task_id, (os.getuid(), os.getgid()))
-        variables = config.environment("127.0.0.1", *range(port, port + 4)) | {"PATH": PATH}
+        # A socket's path has at most 107 bytes, which a test's folder can exceed.
+        sockets = os.open(path / config.SOCKET_FOLDER, os.O_PATH)
+        self._stack.callback(os.close, sockets)
+        variables = config.environment("127.0.0.1", *range(port, port + 4))
+        variables |= {"PATH": PATH, "SOCKETS": f"/proc/{os.getpid()}/fd/{sockets}"}
         with (path / "output").open("w") as output:
             process = await asyncio.create_subprocess_exec(
                 *config.COMMAND, cwd=path, env=variables, stdout=output, stderr=output, start_new_session=True

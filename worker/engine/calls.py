@@ -368,8 +368,8 @@ async def _follow(response: aiohttp.ClientResponse, on_bytes: Callable[[int], No
     """
     layers: dict[str, int] = {}
     async for progress in json_lines(response):
-        if "error" in progress:
-            raise EngineError(response.status, progress["error"])
+        if "errorDetail" in progress:
+            raise EngineError(response.status, progress["errorDetail"].get("message", ""))
         layer = progress.get("id", "")
         count = (progress.get("progressDetail") or {}).get("current", 0)
         if on_bytes is not None and count > layers.get(layer, 0):  # the extraction of a layer counts from 0 again

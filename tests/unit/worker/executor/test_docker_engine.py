@@ -226,7 +226,8 @@ async def test_events_may_be_longer_than_the_read_buffer():
 
 
 async def test_error_in_the_stream_of_a_pull_is_raised():
-    async with responding(constant(text='{"status": "Pulling"}\r\n{"error": "no space left"}\r\n')) as engine:
+    stream = '{"status": "Pulling"}\r\n{"errorDetail": {"message": "no space left"}}\r\n'
+    async with responding(constant(text=stream)) as engine:
         with pytest.raises(EngineError, match=r"^no space left$"):
             await engine.pull("busybox", "")
 

@@ -16,6 +16,7 @@ from pyswarm.common import api
 AskPassword = Callable[[str], str | None]
 """Gets a prompt, and returns the user's input, or None if it cannot ask."""
 _SHOWN_LINES = 15
+_SUDO_REFUSES = 1
 _NOT_FOUND = 127
 
 
@@ -71,7 +72,7 @@ class RootShell:
     def _use_sudo(self, ask_password: AskPassword) -> None:
         self._sudo = ("sudo", "-n", "--")
         done = self.run("true")
-        if "password" in done.stderr or "authentication" in done.stderr:
+        if done.returncode == _SUDO_REFUSES:  # its message is in the host's language
             password = ask_password(f"Password for sudo of {self.user} on {self.address.host}")
             if password is not None:
                 # With -k, sudo always reads the password's line, so that the command never gets it.

@@ -82,6 +82,10 @@ CACHE_NAMES = frozenset({".cache", ".vite", "__pycache__"})
 """Folders that programs create beside their code, and can create again."""
 SNAPSHOT_FILES = ("dump.rdb", "temp-*.rdb")
 """What Redis and its forks write by default, also as a mere cache: a snapshot of their memory, up to an hour old."""
+POSTGRES_FOLDER, OLD_POSTGRES_FOLDER = "/var/lib/postgresql", "/var/lib/postgresql/data"
+"""Where the image `postgres` expects its volume from version 18 on, and before."""
+_OFFICIAL_POSTGRES = re.compile(r"(docker\.io/|(.+/)?library/)?postgres(:(?P<tag>[^@]+))?(?P<digest>@.+)?")
+_NEWEST_TAGS = ("latest", "alpine")
 _USUAL_DATA_FOLDERS = re.compile(r".*data[^/]*|/var/lib/.+|/bitnami.*|/prometheus")
 
 
@@ -101,6 +105,17 @@ def is_data_directory(path: str, image: str = "") -> bool:
 def software_of(image: str) -> Software | None:
     name = re.split("[:@]", image.rpartition("/")[2])[0]
     return next((software for software in (*STORES, _PROXIES) if name in software.images), None)
+
+
+def is_postgres_from_18(image: str) -> bool:
+    """Return whether the name means version 18 or later of the official image. A digest can be of any version."""
+    found = _OFFICIAL_POSTGRES.fullmatch(image)
+    if found is None:
+        return False
+    tag = found["tag"] or "latest"
+    if version := re.match(r"[0-9]{1,3}(?![0-9])", tag):
+        return int(version[0]) >= 18
+    return tag in _NEWEST_TAGS and not found["digest"]
 
 
 def setup_ports_of(image: str) -> frozenset[int]:

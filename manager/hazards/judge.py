@@ -2,7 +2,19 @@
 
 from collections.abc import Callable, Iterable
 
-from manager.hazards import backups, managers, migrations, nodes, quorum, services, stacks, unnamed, volumes, writers
+from manager.hazards import (
+    backups,
+    images,
+    managers,
+    migrations,
+    nodes,
+    quorum,
+    services,
+    stacks,
+    unnamed,
+    volumes,
+    writers,
+)
 from manager.hazards.proposal import Hazard, Proposal
 from manager.state.store import View
 
@@ -15,6 +27,7 @@ _RULES: tuple[Callable[[View, Proposal], Iterable[Hazard]], ...] = (
     writers.second_writers,
     writers.more_replicas,
     writers.canaries_on_folders,
+    images.old_postgres_folder,
     services.mount_settings,
     services.hidden_data,
     services.renamed_with_volumes,

@@ -145,8 +145,16 @@ async def test_renamed_volume_is_refused_until_its_data_is_left(stack, shop, clu
     assert mounted_volume(cluster) == "shop_other"
 
 
+async def test_postgres_18_is_refused_on_the_folder_of_17_before_anything_changes(stack, cluster):
+    newer = DATABASE.replace("postgres:16", "postgres:18")
+    refused = await stack("deploy", newer)
+    assert (refused.exit, names(cluster)) == (1, [])
+    assert "For a new database, mount the volume at /var/lib/postgresql." in refused.stderr
+    assert (await stack("deploy", newer.replace("postgresql/data", "postgresql"))).exit == 0
+
+
 async def test_copy_of_a_databases_service_is_refused_on_the_same_volume(stack, cluster):
-    service = {"image": "postgres", "volumes": ["data:/var/lib/postgresql/data"]}
+    service = {"image": "postgres:17", "volumes": ["data:/var/lib/postgresql/data"]}
     text = json.dumps({"services": {"db": service, "test": service}, "volumes": {"data": {}}})
     refused = await stack("deploy", text)
     assert (refused.exit, "add --share-data" in refused.stderr, names(cluster)) == (1, True, [])

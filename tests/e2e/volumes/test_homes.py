@@ -44,7 +44,7 @@ version: "3.8"
 services:
   db:
     image: {IMAGE}
-    environment: {{POSTGRES_PASSWORD: {PASSWORD}}}
+    environment: {{POSTGRES_PASSWORD: {PASSWORD}, PGDATA: {DATA}}}
     ports: ["0.0.0.0:{PORT}:5432"]
     stop_signal: SIGINT
     volumes: ["data:{DATA}"]

@@ -48,6 +48,7 @@ def postgres_flags(name: str, port: int, volume: str, labels: Mapping[str, str] 
     mount += [f'"volume-label={key}={value}"' for key, value in (labels or {}).items()]
     flags = ["--name", name, "--mount", ",".join(mount), "--publish", f"{port}:5432", "--restart-delay", "1s"]
     flags += ["--stop-signal", "SIGINT"]  # after SIGTERM, the server waits until all clients have disconnected
+    flags += ["--env", f"PGDATA={DATA}"]
     return [*flags, "--env", f"POSTGRES_PASSWORD={PASSWORD}", "--no-resolve-image", "--detach"]
 
 

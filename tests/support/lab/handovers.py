@@ -52,7 +52,7 @@ def deploy_database(swarm: Swarm, stack: str, **others: Any) -> Database:
     port = next(_PORTS)
     db = {
         "image": IMAGE,
-        "environment": {"POSTGRES_PASSWORD": PASSWORD},
+        "environment": {"POSTGRES_PASSWORD": PASSWORD, "PGDATA": DATA},
         "volumes": [f"data:{DATA}"],
         "ports": [{"target": 5432, "published": port, "mode": "host"}],
         "stop_signal": "SIGINT",

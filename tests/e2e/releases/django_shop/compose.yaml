@@ -29,7 +29,7 @@ services:
   db:
     image: postgres
     restart: always
-    environment: {POSTGRES_PASSWORD: "${DATABASE_PASSWORD}"}
+    environment: {POSTGRES_PASSWORD: "${DATABASE_PASSWORD}", PGDATA: /var/lib/postgresql/data}
     stop_signal: SIGINT
     ports: ["0.0.0.0:5432:5432"]
     volumes: [data:/var/lib/postgresql/data]

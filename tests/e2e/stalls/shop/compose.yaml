@@ -35,7 +35,7 @@ services:
   db:
     image: postgres
     restart: always
-    environment: {POSTGRES_PASSWORD: secret}
+    environment: {POSTGRES_PASSWORD: secret, PGDATA: /var/lib/postgresql/data}
     stop_signal: SIGINT
     volumes: [data:/var/lib/postgresql/data]
 

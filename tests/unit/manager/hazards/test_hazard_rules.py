@@ -80,6 +80,35 @@ def test_new_writer_beside_a_service_that_has_left_the_files(cluster, old, new, 
     assert outcome(judge(cluster, "second-writer", new, deployment=Deployment("shop"))) == expected
 
 
+OLD_LAYOUT = replace(mount(), target="/var/lib/postgresql/data/")
+
+
+@pytest.mark.parametrize(
+    ("container", "is_refused"),
+    [
+        ({"image": "postgres"}, True),
+        ({"image": "docker.io/library/postgres:18.1-alpine@sha256:0"}, True),
+        ({"image": "public.ecr.aws/docker/library/postgres:19beta1", "args": ("-c", "fsync=off")}, True),
+        ({"image": "postgres:17"}, False),
+        ({"image": "postgres:9.6"}, False),
+        ({"image": "postgres:latest@sha256:0"}, False),
+        ({"image": "example/postgres:18"}, False),
+        ({"image": "postgres:18", "env": ("PGDATA=/var/lib/postgresql/data",)}, False),
+        ({"image": "postgres:18", "args": ("pg_basebackup",)}, False),
+        ({"image": "postgres:18", "command": ("sh",)}, False),
+    ],
+)
+def test_postgres_from_18_is_refused_with_the_earlier_mount(cluster, container, is_refused):
+    cluster.deploy(service("db", OLD_LAYOUT, image="postgres:17"))
+    hazards = judge(cluster, "settings", service("db", OLD_LAYOUT, **container))
+    assert any(hazard.refusal for hazard in hazards) == is_refused
+
+
+def test_postgres_that_runs_an_earlier_latest_can_be_deployed_again(cluster):
+    cluster.deploy(service("db", OLD_LAYOUT, image="postgres:latest@sha256:0"))
+    assert not judge(cluster, "settings", service("db", OLD_LAYOUT, image="postgres"))
+
+
 def test_folder_with_a_home_counts_like_a_volume(cluster):
     cluster.deploy(service("db", FOLDER))
     home = HostPath("p", spec=HostPathSpec("/srv/data"), node_id="a", hostname="a", is_home=True)

@@ -19,6 +19,7 @@ from core.model import (
     TeamSpec,
 )
 from core.settings.labels import STACK
+from core.settings.routes import is_router
 from core.settings.stops import INTERRUPTED
 from core.settings.teams import limits_of
 from core.units import format_duration, format_size
@@ -97,16 +98,24 @@ _EXIT_CODES_OF_A_STOP = (0, 130, 131, 137, 143, 255)
 _CHECK_THE_ENGINE = (
     "the service needs no change; unless a user has stopped the container, run `journalctl --unit docker` on {host}"
 )
+_SIGILL = 132
+_LOADER_FAILED = 127
+"""The exit code of the C library if it finds that the processor lacks the instructions of a program."""
 _EXIT_CODES = {
     126: "that a command is not executable",
     127: "that a command or library was not found",
-    132: "the signal SIGILL: the program needs another CPU",
+    _SIGILL: "the signal SIGILL: the program needs another CPU",
     134: "the signal SIGABRT: the program has aborted",
     135: "the signal SIGBUS: the program has crashed",
     137: "the signal SIGKILL",
     139: "the signal SIGSEGV: the program has crashed",
     143: "the signal SIGTERM",
 }
+_PORTABLE_ROUTER = Remedy(
+    "the router's default image has the leader's HAProxy, which may be built for a newer processor than that of "
+    "{host}; to use an image for all processors",
+    "pyswarm router update --image haproxy:3.2",
+)
 _CORRECT_THE_COMMAND = "correct the service's command or entrypoint: it must be an executable file in the image"
 _CHECK_THE_VOLUME = (
     f"if the volume is a share, {CHECK_THE_SERVER}; `no such device` means that the node's kernel lacks its type. To "
@@ -332,11 +341,18 @@ def _template(task: Task) -> str | Remedy:
             return _REACH_THE_REGISTRY
         if STACK in task.spec.container.labels:
             return _CORRECT_THE_FILE
+    if is_router(task) and _needs_other_processor(task):
+        return _PORTABLE_ROUTER
     if task.status.code in _REMEDIES_BY_CODE:
         return _REMEDIES_BY_CODE[task.status.code]
     has_no_output = task.status.state is TaskState.REJECTED or task.status.start_failed
     usual = Remedy("change the service's spec", _KEEP_AWAY) if has_no_output else _READ_LOGS
     return next((advice for part, advice in _REMEDIES.items() if part in task.status.err), usual)
+
+
+def _needs_other_processor(task: Task) -> bool:
+    container = task.status.container
+    return container is not None and container.exit_code in (_SIGILL, _LOADER_FAILED)
 
 
 def _is_bound_to_a_host(task: Task) -> bool:

@@ -7,6 +7,7 @@ import pytest
 from core.clock import SECOND
 from core.model import (
     ContainerSpec,
+    ContainerStatus,
     DependencyCondition,
     Endpoint,
     Explanation,
@@ -21,10 +22,13 @@ from core.model import (
     Service,
     ServiceDependency,
     ServiceMode,
+    Task,
     TaskSpec,
     TaskState,
     TaskStatus,
 )
+from core.settings.routes import ROUTER_RUNTIME
+from manager.diagnosis.remedies import remedy
 from manager.state.store import Transaction
 from tests.support.memory.agent_codes import with_code
 from tests.support.memory.control_world import ControlWorld
@@ -161,6 +165,18 @@ async def test_explanation_has_the_reason_and_remedy_of_a_failure(
     assert explanation.message == f"no task of web waits for a node; {found}"
     shown = (await world.control.explain_task("t1")).message
     assert shown == f"the task has a node; the task's state is {state.name.lower()}: {err}: {advice}"
+
+
+@pytest.mark.parametrize(
+    ("runtime", "exit_code", "is_advised"),
+    [(ROUTER_RUNTIME, 132, True), (ROUTER_RUNTIME, 127, True), (ROUTER_RUNTIME, 1, False), ("", 132, False)],
+)
+def test_router_for_a_newer_processor_gets_the_advice_to_name_an_image(
+    world: ControlWorld, runtime: str, exit_code: int, is_advised: bool
+) -> None:
+    status = TaskStatus(state=TaskState.FAILED, container=ContainerStatus(exit_code=exit_code))
+    advice = remedy(world.store, Task(spec=TaskSpec(runtime=runtime), status=status))
+    assert advice.command.startswith("pyswarm router update --image") == is_advised
 
 
 async def test_explanation_does_not_advise_to_read_the_output_of_a_task_that_could_not_start(

@@ -7,6 +7,7 @@ node whose clock is behind accepts nobody. The time of signing is in the extensi
 
 import hashlib
 from datetime import UTC, datetime
+from ipaddress import ip_address
 from typing import TypeVar
 
 from cryptography import x509
@@ -27,6 +28,7 @@ BACKDATE = HOUR
 ROOT_LIFETIME = 20 * 365 * 24 * HOUR
 ROOT_NAME = "swarm-ca"
 _NO_START = 0
+_NO_END = int(datetime(9999, 12, 31, tzinfo=UTC).timestamp()) * SECOND
 EARLIEST_TIME = int(datetime(2025, 1, 1, tzinfo=UTC).timestamp()) * SECOND
 """A clock that shows an earlier time is wrong, as on a machine that starts in 1970 without a clock battery."""
 
@@ -47,6 +49,19 @@ def create_root(now: int) -> tuple[bytes, bytes]:
         .add_extension(x509.BasicConstraints(ca=True, path_length=1), critical=True)
         .add_extension(_key_usage(signs_certificates=True), critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+        .sign(key, hashes.SHA256())
+    )
+    return to_pem(certificate), key_pem(key)
+
+
+def create_self_signed(address: str) -> tuple[bytes, bytes]:
+    """Return the certificate and the private key in PEM for a server at this IP address. It signs nothing else."""
+    key = new_key()
+    name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "pyswarm")])
+    certificate = (
+        _builder(name, name, key.public_key(), _NO_START, _NO_END)
+        .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
+        .add_extension(x509.SubjectAlternativeName([x509.IPAddress(ip_address(address))]), critical=False)
         .sign(key, hashes.SHA256())
     )
     return to_pem(certificate), key_pem(key)

@@ -2,6 +2,9 @@
 
 It serves the part of the distribution API that a pull by digest needs. Each pull has its own password, which is valid
 for one image, and only during the pull.
+
+By default, engines accept plain HTTP from loopback, and some try nothing else. From version 29.10 on, any value of
+`insecure-registries` replaces that default. So the endpoint also speaks TLS, with a certificate that the engine trusts.
 """
 
 import asyncio
@@ -12,9 +15,11 @@ import json
 import logging
 import re
 import secrets
+import ssl
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from aiohttp import web
 
@@ -22,11 +27,15 @@ from core.docker.images import split_reference
 from core.errors import PyswarmError, Unavailable
 from core.model import Blob, ImageOrder
 from core.ports import IMAGE_PORTS
+from identity.root import create_self_signed
+from identity.tls import load_certificate
+from worker.images import trust
 from worker.images.fetcher import Fetcher
+from worker.images.listener import Listener
 from worker.images.store import CHUNK, BlobStore
 
 HOST = "127.0.0.1"
-"""Engines accept plain HTTP from this address, and use no proxy for it."""
+"""Engines use no proxy for this address."""
 MAX_CONNECTIONS = 128
 _USER = "pyswarm"
 _PATH = re.compile(r"/v2/.+/(?:manifests|blobs)/(?P<digest>[^/]+)")
@@ -44,27 +53,38 @@ class Pull:
 
 
 class Endpoint:
-    """Listens from the first pull until `close`, on the first free one of `ports`."""
+    """Listens from the first pull until `close`, on the first free one of `ports`.
 
-    def __init__(self, store: BlobStore, fetcher: Fetcher, ports: Iterable[int] = IMAGE_PORTS) -> None:
+    `certificates` is the folder with the certificates that the engine trusts; None if it checks none on loopback.
+    """
+
+    def __init__(
+        self, store: BlobStore, fetcher: Fetcher, certificates: Path | None, ports: Iterable[int] = IMAGE_PORTS
+    ) -> None:
+        self._certificates = certificates
+        self._certificate, private_key = create_self_signed(HOST)
+        self._tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        load_certificate(self._tls, private_key + self._certificate)
         self._store = store
         self._fetcher = fetcher
         self._ports = tuple(ports)
         self._pulls: dict[bytes, Pull] = {}
         """By the hash of the header Authorization, so that the time of a lookup says nothing about a password."""
         self._authorized: set[web.RequestHandler] = set()
-        # Engines try TLS first, and aiohttp would log a traceback for each attempt.
+        # aiohttp would log a traceback for each invalid request, which any local user can send.
         quiet = logging.Logger("endpoint", logging.CRITICAL)
         self._server = web.Server(self._respond, handler_cancellation=True, access_log=None, logger=quiet)
-        self._listener: asyncio.Server | None = None
+        self._listener: Listener | None = None
         self._opening = asyncio.Lock()
 
     @asynccontextmanager
     async def offer(self, order: ImageOrder) -> AsyncIterator[Pull]:
         """Serve the image until the block ends. Raises Unavailable if no port is free."""
         async with self._opening:
-            self._listener = self._listener or await self._listen()
-        address = f"{HOST}:{self._listener.sockets[0].getsockname()[1]}"
+            self._listener = self._listener or self._listen()
+            address = f"{HOST}:{self._listener.port}"
+            if self._certificates is not None:  # at each pull, because other programs manage this folder too
+                await asyncio.to_thread(trust.add_certificate, self._certificates / address, self._certificate)
         name, _, digest = split_reference(order.reference)
         password = secrets.token_hex(32)
         auth = json.dumps({"username": _USER, "password": password, "serveraddress": address})
@@ -81,16 +101,19 @@ class Endpoint:
             del self._pulls[key]
 
     async def close(self) -> None:
-        if self._listener is not None:
-            self._listener.close()
-            self._listener = None
-            self._server.pre_shutdown()
-            await self._server.shutdown(0.1)
+        listener, self._listener = self._listener, None
+        if listener is None:
+            return
+        if self._certificates is not None:
+            await asyncio.to_thread(trust.remove_certificate, self._certificates / f"{HOST}:{listener.port}")
+        await listener.close()
+        self._server.pre_shutdown()
+        await self._server.shutdown(0.1)
 
-    async def _listen(self) -> asyncio.Server:
+    def _listen(self) -> Listener:
         for port in self._ports:
             try:
-                return await asyncio.get_running_loop().create_server(self._new_connection, HOST, port)
+                return Listener((HOST, port), self._tls, self._new_connection)
             except OSError as error:
                 if error.errno != errno.EADDRINUSE:
                     raise Unavailable(f"cannot listen on {HOST}:{port}: {error.strerror}") from None

@@ -31,7 +31,7 @@ class Unused(NamedTuple):
 class LocalImages(Protocol):
     """Each call may raise TaskError and TemporaryError. `registry_auth` is the header X-Registry-Auth, or empty.
 
-    The cluster's own images are pulled like any other, from an endpoint on loopback without TLS, and then tagged.
+    The cluster's own images are pulled like any other, from an endpoint on loopback, and then tagged.
     """
 
     async def find(self, image: str) -> LocalImage | None:

@@ -41,7 +41,10 @@ log = logger("worker.images")
 
 
 class ImageService:
-    """Implements `worker.images.Images` and `Puller`. `is_connected` says whether the node has a session."""
+    """Implements `worker.images.Images` and `Puller`. `is_connected` says whether the node has a session.
+
+    For `certificates`, see `Endpoint`.
+    """
 
     def __init__(
         self,
@@ -52,6 +55,7 @@ class ImageService:
         credentials: Credentials,
         port: BulkPort,
         is_connected: Callable[[], bool],
+        certificates: Path | None = None,
     ) -> None:
         loop = asyncio.get_running_loop()
         self._changed = asyncio.Event()
@@ -67,7 +71,7 @@ class ImageService:
         self._arrivals = Arrivals(self.store)
         self._peers = Peers(credentials, port, self.store, self._arrivals, self._orders.held)
         self._fetcher = Fetcher(self.store, self._peers, self._arrivals, self._orders)
-        self._endpoint = Endpoint(self.store, self._fetcher)
+        self._endpoint = Endpoint(self.store, self._fetcher, certificates)
         self._copies = EngineCopies(images, self._endpoint, self._changed.set)
         self._holder = Holder(self.store, self._fetcher, self._orders, self._changed.set)
         self._cleaner = Cleaner(images, layers.folder, folder, build_pieces, self._ask_for_needed)

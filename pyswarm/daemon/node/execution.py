@@ -20,6 +20,7 @@ from worker.executor.sockets import Kind, SocketMounts
 from worker.executor.unnamed_volumes import UnnamedVolumes
 from worker.images.service import ImageService
 from worker.images.synced_layers import SyncedLayers
+from worker.images.trust import ENGINE_CERTIFICATES
 from worker.network import Networks
 from worker.project_files.mounts import ProjectFiles
 from worker.router.proxy import Proxy
@@ -65,6 +66,7 @@ class Execution:
             credentials,
             port,
             lambda: agent().connected,
+            certificates=ENGINE_CERTIFICATES if config.executor == "docker" else None,
         )
         self.volumes = VolumeServices(
             backend,

@@ -4,6 +4,7 @@ import asyncio
 import base64
 import json
 import socket
+import ssl
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
@@ -18,7 +19,7 @@ from tests.support.ports import free_port
 from tests.unit.worker.images.image_nodes import StoredImage
 from worker.bulk.port import BulkPort
 from worker.images import endpoint as module
-from worker.images import fetcher
+from worker.images import fetcher, listener
 from worker.images.arrivals import Arrivals
 from worker.images.endpoint import Endpoint, Pull
 from worker.images.orders import Orders
@@ -39,7 +40,9 @@ def new_endpoint(folder: Path, *ports: int) -> Endpoint:
             writer.commit()
     arrivals = Arrivals(store)
     peers = Peers(credentials, BulkPort(credentials, folder / "relay.sock"), store, arrivals, orders.held)
-    return Endpoint(store, fetcher.Fetcher(store, peers, arrivals, orders), ports)
+    return Endpoint(
+        store, fetcher.Fetcher(store, peers, arrivals, orders), folder.with_name(f"{folder.name}-certs"), ports
+    )
 
 
 @pytest.fixture
@@ -92,6 +95,40 @@ async def test_idle_connections_are_closed_beyond_the_limit(endpoint: Endpoint, 
         writer.write(b"GET /v2/ HTTP/1.1\r\nHost: x\r\n\r\n")
         await reader.readuntil(b"}]}")
         assert (await get(pull, "", password_of(pull)))[0] == 200
+        assert await reader.read() == b""
+        writer.close()
+
+
+async def test_client_that_trusts_the_engines_folder_pulls_with_tls(endpoint: Endpoint, tmp_path: Path) -> None:
+    certificates = tmp_path.with_name(f"{tmp_path.name}-certs")
+    async with endpoint.offer(WEB.order(1)) as pull:
+        address = pull.image.partition("/")[0]
+        (trusted,) = (certificates / address).iterdir()
+        assert b"PRIVATE KEY" not in trusted.read_bytes()
+        url = f"https://pyswarm:{password_of(pull)}@{address}/v2/shop/web/blobs/{WEB.blobs[1].digest}"
+        async with aiohttp.ClientSession() as session:
+            with pytest.raises(aiohttp.ClientConnectorCertificateError):
+                await session.get(url)
+            response = await session.get(url, ssl=ssl.create_default_context(cafile=trusted))
+            assert await response.read() == b"layer"
+    await endpoint.close()
+    assert not list(certificates.iterdir())
+
+
+async def test_plain_pull_works_if_the_certificate_cannot_be_written(endpoint: Endpoint, tmp_path: Path) -> None:
+    tmp_path.with_name(f"{tmp_path.name}-certs").touch()
+    async with endpoint.offer(WEB.order(1)) as pull:
+        assert (await get(pull, "", password_of(pull)))[0] == 200
+
+
+@pytest.mark.parametrize("sent", [b"", b"\x16"], ids=["nothing", "the start of a handshake"])
+async def test_unfinished_connections_are_closed_beyond_the_limit(endpoint: Endpoint, monkeypatch, sent: bytes) -> None:
+    async with endpoint.offer(WEB.order(1)) as pull:
+        reader, writer = await asyncio.open_connection(*pull.image.partition("/")[0].split(":"))
+        writer.write(sent)
+        for limit in (2, 1):  # the first request ends only after the endpoint has read `sent`
+            monkeypatch.setattr(listener, "MAX_HANDSHAKES", limit)
+            assert (await get(pull, "", password_of(pull)))[0] == 200
         assert await reader.read() == b""
         writer.close()
 

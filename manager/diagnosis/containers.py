@@ -1,5 +1,6 @@
 """Completes findings with what a node reports about a task's container: its health check and its sockets."""
 
+import re
 import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
@@ -15,9 +16,11 @@ from proto.streams_pb2 import ContainerFacts, ImageProgress, ListeningSocket
 _MAX_LINES = 5
 """The number of last lines of output that a finding shows."""
 SEARCHED_LINES = 200
-"""The number of lines in which `quoted` should look for the beginning of a stack trace."""
+"""The number of lines in which `quoted` should look for the error."""
 _MAX_LINE = 300
 """In bytes."""
+_ERROR = re.compile(r"(?<![\w/.-])(?i:error|fatal|panic|emerg|critical)(?![\w/-]|\.\w)|\w(Error|Exception)\b")
+"""A log level or the class of an exception, but no part of a path or an option."""
 _CHECK_THE_CHECK = "correct the check or the program; a slow start must fit into start_period (--health-start-period)"
 ON_ALL_ADDRESSES = (
     "let the program listen on 0.0.0.0; if it listens on $HOSTNAME, as Next.js does, set the environment variable "
@@ -29,19 +32,31 @@ ON_ALL_ADDRESSES = (
 def quoted(title: str, text: str) -> tuple[str, ...]:
     """Return `title` and the last lines of `text`, marked as output. Return nothing for an empty text.
 
-    If these lines begin within an indented block, such as a stack trace, add the line above the block. In Ruby, Java
-    and Node.js, it has the error.
+    Earlier lines that probably have the error are added, and `...` stands for the lines between.
     """
     lines = [line.rstrip() for line in text.splitlines() if line.strip()]
     if not lines:
         return ()
-    earlier = lines[:-_MAX_LINES]
-    shown = lines[-_MAX_LINES:]
-    unindented = [line for line in earlier if not line[0].isspace()]
-    if unindented and shown[0][0].isspace():
-        gap = ["..."] if earlier[-1][0].isspace() else []
-        shown = [unindented[-1], *gap, *shown]
+    numbers = _telling_lines(lines)
+    shown = []
+    for number in numbers:
+        if shown and number - 1 not in numbers:
+            shown.append("...")
+        shown.append(lines[number])
     return (f"{title}:", *(f"| {shortened(line, _MAX_LINE)}" for line in shown))
+
+
+def _telling_lines(lines: Sequence[str]) -> list[int]:
+    """Return the indexes of the last lines, and of earlier ones that probably have the error, in ascending order."""
+    first = max(0, len(lines) - _MAX_LINES)
+    numbers = set(range(first, len(lines)))
+    # In Ruby, Java and Node.js, the error is the line above the indented stack trace.
+    unindented = [number for number in range(first + 1) if not lines[number][0].isspace()]
+    numbers.update(unindented[-1:])
+    errors = [number for number, line in enumerate(lines) if _ERROR.search(line[:_MAX_LINE])]
+    if numbers.isdisjoint(errors):
+        numbers.update(errors[-1:])
+    return sorted(numbers)
 
 
 def with_facts(finding: Finding, facts: ContainerFacts) -> list[Finding]:

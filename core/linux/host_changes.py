@@ -30,3 +30,4 @@ class Part(Enum):
     IPTABLES = "iptables"
     LINKS = "links"
     ROUTES = "routes"
+    FORWARDING = "forwarding"

@@ -17,8 +17,8 @@ CHECK_PERIOD = 60.0
 POLL_PERIOD = 0.5
 """Seconds between two polls of iptables-legacy, which has no events. Other hosts are not polled."""
 
-_GROUPS = 0x1 | 0x10 | 0x40 | 0x80 | 0x100 | 1 << 23
-"""The netlink groups for links, for IPv4's addresses, routes and rules, IPv6's addresses, and IPv4's settings."""
+_GROUPS = 0x1 | 0x10 | 0x40 | 0x80 | 0x100 | 1 << 23 | 1 << 24
+"""The netlink groups for links, for IPv4's addresses, routes and rules, IPv6's addresses, and the settings of both."""
 _NEW_LINK, _DELETE_LINK, _DELETE_ADDRESS, _DELETE_ROUTE, _DELETE_RULE, _NEW_SETTING = 16, 17, 21, 25, 33, 80
 _LINK, _ADDRESS, _ROUTE = struct.Struct("=8xI4x"), struct.Struct("=4xI"), struct.Struct("=4xBBB")
 _SETTING = struct.Struct("=12xHH")

@@ -13,7 +13,7 @@ from core.linux.host_changes import HostChanges, Part
 from core.linux.nftables import Nftables
 from core.logs import logger
 from core.model.status import NodeReport, ReportCode
-from worker.network import bridges
+from worker.network import bridges, forwarding
 from worker.network.conntrack_timeouts import CONNTRACK_TIMEOUTS
 from worker.network.dns.rules import QUERIES, queries
 from worker.network.engine_firewall import EngineFirewall
@@ -36,7 +36,7 @@ from worker.network.plan import (
     peer_of,
     plan,
 )
-from worker.network.probe import prepare, wrong_settings
+from worker.network.probe import prepare
 from worker.network.rules import MARK, TABLE, backends, rules
 from worker.network.stale_connections import stale_connection_filter
 from worker.network.state import KnownNetwork, Networks
@@ -177,9 +177,15 @@ class Kernel:
         new = {key: networks[key] for key, number in current.items() if self._bridges.get(key) != number}
         failures = bridges.set_up(new)
         self._bridges = {} if failures else current
+        if not failures:
+            self._restore_forwarding(new)
         if any(network.settings.ingress for network in new.values()):  # `repair` follows all other networks in time
             self._restored |= self._open_engine_firewall(networks)
         return failures
+
+    def _restore_forwarding(self, networks: Networks) -> None:
+        if forwarding.restore(networks):
+            self._restored.add(Part.FORWARDING)
 
     def _open_engine_firewall(self, networks: Networks) -> set[Part]:
         if not self._has_engine:
@@ -212,7 +218,9 @@ class Kernel:
             self._encryption.forget()
         # The engine removes virtual IPv6 addresses at each of its starts, which needs no warning.
         is_unexpected = not all(line.startswith("address replace") for line in damage)
-        was_damaged = bridges.repair({key: self._networks[key] for key in self._bridges if key in self._networks})
+        with_bridges = {key: self._networks[key] for key in self._bridges if key in self._networks}
+        self._restore_forwarding(with_bridges)
+        was_damaged = bridges.repair(with_bridges)
         # Nor does a bridge that the node has created again, as after `docker network prune`.
         indexes = link_indexes()
         has_new_bridge = any(indexes.get(bridge_name(key)) != number for key, number in self._bridges.items())
@@ -282,11 +290,7 @@ class Kernel:
 
     def problems(self, networks: Networks) -> tuple[NodeReport, ...]:
         needs = (*of_networks(networks, self._node_id), *for_published(published_ports(self._nftables)))
-        of_host = (
-            *wrong_settings(),
-            *unmet(needs, firewalls(self._nftables)),
-            *self._engine_firewall.problems,
-        )
+        of_host = (*unmet(needs, firewalls(self._nftables)), *self._engine_firewall.problems)
         return (*(NodeReport(ReportCode.HOST, text) for text in of_host), *diverted(networks), *self.refused_peers)
 
     def has_addresses(self) -> bool:

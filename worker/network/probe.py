@@ -1,4 +1,4 @@
-"""Finds this host's features for networks, missing kernel modules, and settings that can disturb networks."""
+"""Finds this host's features for networks, missing kernel modules, and a small MTU."""
 
 import os
 from collections.abc import Iterator
@@ -18,7 +18,6 @@ _SYSCTL = Path("/proc/sys/net")
 _BRIDGE_FILTERS = tuple(f"bridge/bridge-nf-call-{name}" for name in ("iptables", "ip6tables", "arptables"))
 _BRIDGE_FILTER = _BRIDGE_FILTERS[0]
 _IPV6_OFF = "ipv6/conf/all/disable_ipv6"
-_FORWARDING = "ipv4/ip_forward"
 _FULL_MTU = 1500
 _NO_BRIDGE_FILTER = (
     "the kernel module br_netfilter is missing: run `modprobe br_netfilter`, or install the kernel's modules"
@@ -74,19 +73,6 @@ def _vxlan_problem(name: str) -> str:
 def features() -> tuple[str, ...]:
     """Return the features that networks can have on this host. Call this only after `prepare` has succeeded."""
     return (OVERLAY, IPV6) if _read(_IPV6_OFF) == "0" else (OVERLAY,)
-
-
-def wrong_settings() -> Iterator[str]:
-    if _read(_FORWARDING) == "0":
-        yield (
-            "containers cannot reach other networks, because the host does not forward packets: "
-            "run `sysctl -w net.ipv4.ip_forward=1`"
-        )
-    if max(_read("ipv4/conf/all/rp_filter"), _read("ipv4/conf/default/rp_filter")) == "1":
-        yield (
-            "containers in several networks can lose connections, because the kernel's reverse path filter is "
-            "strict: run `sysctl -w net.ipv4.conf.all.rp_filter=2`"
-        )
 
 
 def small_mtu(link: NodeLink) -> Iterator[str]:

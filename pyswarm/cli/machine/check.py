@@ -115,7 +115,15 @@ async def _findings(
     from core.docker import engine_swarm
     from core.host_port import parse_host_port
     from pyswarm.daemon.node.engine import engine_info
-    from pyswarm.tools.check.findings import RELAY, TUNNEL, Port, manager_ports, node_ports, swarm_findings
+    from pyswarm.tools.check.findings import (
+        RELAY,
+        TUNNEL,
+        Port,
+        has_other_nodes,
+        manager_ports,
+        node_ports,
+        swarm_findings,
+    )
     from pyswarm.tools.check.machine import container_finding, encryption_findings, quick_findings, slow_findings
     from pyswarm.tools.check.peer import peer_findings
 
@@ -126,7 +134,8 @@ async def _findings(
     data_path = TUNNEL if encrypts else Port("UDP", data_path_port or udp_port)
     ports = [*manager_ports(manager_port), RELAY, data_path]
 
-    found = list(quick_findings(None if engine is None else info, state_dir, ports))
+    has_peers = peer is not None or has_other_nodes(membership)
+    found = list(quick_findings(None if engine is None else info, state_dir, ports, has_peers))
     if engine and info:
         found.append(await container_finding(engine))
     found += swarm_findings(info, ports)
@@ -157,6 +166,7 @@ def warn_about_machine(client: Client, data_path_port: int = 0, encrypts: bool =
         plain = Port("UDP", data_path_port or engine["Swarm"].get("DataPathPort", DATA_PATH_PORT))
         ports = (RELAY, TUNNEL if encrypts else plain)
         info = engine if engine.get("ID") else {}
-        for finding in quick_findings(info if executor_of(engine) == DOCKER else None, DEFAULT_STATE_DIR, ports):
+        docker = info if executor_of(engine) == DOCKER else None
+        for finding in quick_findings(docker, DEFAULT_STATE_DIR, ports, has_peers=False):
             if finding.status is not Status.OK:
                 print_text(f"WARNING: {finding.details}", err=True)

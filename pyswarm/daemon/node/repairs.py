@@ -22,6 +22,7 @@ _NAMES = {
     Part.IPTABLES: "chains in iptables",
     Part.LINKS: "network interfaces, or their addresses, routes or settings",
     Part.ROUTES: "routes for published ports",
+    Part.FORWARDING: "kernel settings for forwarding packets",
 }
 _ADVICE = {
     Part.NFTABLES: "networks can be open to each other until the repair, so let the host's firewall replace only "
@@ -29,6 +30,7 @@ _ADVICE = {
     Part.IPTABLES: "let the host's firewall replace only its own chains (`iptables-restore --noflush`)",
     Part.LINKS: "let the host's network manager ignore the interfaces psw* and pvx*",
     Part.ROUTES: "with systemd-networkd, set ManageForeignRoutes=no and ManageForeignRoutingPolicyRules=no",
+    Part.FORWARDING: "remove the lines that turn forwarding off from /etc/sysctl.conf and /etc/sysctl.d",
 }
 
 Repair = Callable[[HostChanges], Awaitable[set[Part]]]

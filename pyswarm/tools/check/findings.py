@@ -140,6 +140,12 @@ def node_ports(swarm: api.SwarmInfo, defaults: tuple[int, int]) -> tuple[int, in
     )
 
 
+def has_other_nodes(swarm: api.SwarmInfo) -> bool:
+    """Return whether the node whose daemon reports `swarm` in GET /info may be one of several in a cluster."""
+    is_member = swarm.get("LocalNodeState", "inactive") != "inactive"
+    return is_member and swarm.get("Nodes") != 1  # only managers know the number
+
+
 STOPPED_DAEMON = Finding(
     "node",
     Status.WARNING,
@@ -182,26 +188,27 @@ def firewall_findings(
     ports: Collection[Port],
     published: Collection[tuple[str, int]],
     has_engine: bool = True,
+    has_peers: bool = True,
 ) -> Iterator[Finding]:
-    """Judge whether the firewalls drop packets that this node needs. For `ports`, see `port_findings`."""
+    """Judge whether the firewalls drop packets that this node needs. For `ports`, see `port_findings`.
+
+    Closed ports between nodes are no error unless the node `has_peers`.
+    """
     # The native executor adds its own exceptions to iptables' chain FORWARD when it starts.
     forwarding = [ruleset for ruleset in rulesets if has_engine or ruleset.name not in ("iptables", "ip6tables")]
     data_path = [port.number for port in ports if port.protocol == "UDP" and port != TUNNEL]
     managers = [port.number for port in ports if port.protocol == "TCP" and port != RELAY]
-    wanted = {
-        Status.ERROR: tuple(firewall_requirements.between_nodes(data_path, encrypts=TUNNEL in ports)),
-        Status.WARNING: (
-            *firewall_requirements.with_managers(managers),
-            *firewall_requirements.for_published(published),
-            firewall_requirements.FORWARDED_QUERIES,
-        ),
-    }
+    between_nodes = firewall_requirements.between_nodes(data_path, encrypts=TUNNEL in ports)
+    optional = (
+        *firewall_requirements.with_managers(managers),
+        *firewall_requirements.for_published(published),
+        firewall_requirements.FORWARDED_QUERIES,
+    )
+    wanted = ((Status.ERROR if has_peers else Status.WARNING, between_nodes), (Status.WARNING, optional))
     dropped = firewall_requirements.unmet([firewall_requirements.FORWARDING], forwarding)
     found = [Finding("firewall", Status.ERROR, text) for text in dropped]
     found += [
-        Finding("firewall", key, text)
-        for key, group in wanted.items()
-        for text in firewall_requirements.unmet(group, rulesets)
+        Finding("firewall", key, text) for key, group in wanted for text in firewall_requirements.unmet(group, rulesets)
     ]
     yield from found or [Finding("firewall", Status.OK, "nftables works, and no INPUT rule closes pyswarm's ports")]
 

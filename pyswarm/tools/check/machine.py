@@ -46,21 +46,18 @@ _SYNCS = 9
 _SYNCED_BYTES = 4096
 
 
-def quick_findings(engine: api.Info | None, state_dir: Path, ports: Collection[Port]) -> Iterator[Finding]:
+def quick_findings(
+    engine: api.Info | None, state_dir: Path, ports: Collection[Port], has_peers: bool
+) -> Iterator[Finding]:
     """Judge all facts that can be read within milliseconds.
 
     `engine` is the engine's response to GET /info, empty if the engine does not answer, and None for the native
-    executor. pyswarm needs `ports`, so no other program may use them.
+    executor. pyswarm needs `ports`, so no other program may use them. Only a node that `has_peers` needs them open.
     """
     has_engine = engine is not None
     yield from native_findings() if engine is None else engine_findings(engine)
     yield from judged("apparmor", _apparmor_problems(), "AppArmor does not prevent containers from starting")
-    if has_engine:
-        yield from judged("settings", probe.wrong_settings(), "the kernel forwards packets")
-    else:
-        wrong = [text for text in probe.wrong_settings() if "net.ipv4.ip_forward" not in text]
-        yield from judged("settings", wrong, "the daemon turns on the forwarding of packets")
-    yield from _firewall_findings(ports, has_engine)
+    yield from _firewall_findings(ports, has_engine, has_peers)
     yield from port_findings(ports, _listeners())
     folders = {_existing(Path(path)) for path in (state_dir, (engine or {}).get("DockerRootDir") or state_dir)}
     spaces = {str(folder): space_of(folder) for folder in sorted(folders)}
@@ -104,7 +101,7 @@ async def container_finding(engine: str) -> Finding:
     return Finding("containers", Status.OK, "the Docker Engine starts containers")
 
 
-def _firewall_findings(ports: Collection[Port], has_engine: bool) -> Iterator[Finding]:
+def _firewall_findings(ports: Collection[Port], has_engine: bool, has_peers: bool) -> Iterator[Finding]:
     try:
         with closing(Nftables()) as nftables:
             rulesets, published = firewalls(nftables), published_ports(nftables)
@@ -117,7 +114,7 @@ def _firewall_findings(ports: Collection[Port], has_engine: bool) -> Iterator[Fi
         )
         yield Finding("firewall", Status.ERROR, problem)
     else:
-        yield from firewall_findings(rulesets, ports, published, has_engine)
+        yield from firewall_findings(rulesets, ports, published, has_engine, has_peers)
 
 
 def _listeners() -> Iterator[Listener]:

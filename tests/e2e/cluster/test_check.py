@@ -72,7 +72,6 @@ async def test_check_finds_problems_on_this_machine_and_on_the_way_to_another_ma
     assert "node warning" not in found
 
     (tmp_path / NODE_FILE).touch()
-    own.set("net.ipv4.conf.all.rp_filter=1")
     own.ip("link set eth0 mtu 1400")
     own.call(run, "nft", FIREWALL)
     own.call(run, "iptables", "-A", "INPUT", "-p", "tcp", "--dport", "2377:7947", "-j", "DROP")
@@ -81,7 +80,6 @@ async def test_check_finds_problems_on_this_machine_and_on_the_way_to_another_ma
         code, found = await check(own, engine, tmp_path, "192.168.55.2")
     assert code == 1
     assert "its daemon does not run" in found["node warning"][0]
-    assert "run `sysctl -w net.ipv4.conf.all.rp_filter=2`" in found["settings error"][0]
     assert "table `inet office` drops forwarded packets" in found["firewall error"][0]
     assert "incoming packets to port 7947/tcp" in found["firewall error"][1]
     assert "ports 2377/tcp, 2378/tcp, which a manager needs" in found["firewall warning"][0]
@@ -90,6 +88,18 @@ async def test_check_finds_problems_on_this_machine_and_on_the_way_to_another_ma
     tcp, udp = found["reach error"]
     assert "`ufw allow 7947/tcp`" in tcp
     assert "`ufw allow 7948/udp`" in udp
+
+
+async def test_stock_server_can_be_the_first_node_and_needs_open_ports_only_to_join(hosts, engine, tmp_path):
+    own, _ = hosts
+    own.set("net.ipv4.conf.all.rp_filter=1", "net.ipv4.conf.default.rp_filter=1", "net.ipv4.ip_forward=0")
+    own.call(run, "nft", CLOSED)
+    code, found = await check(own, engine, tmp_path)
+    assert code == 0, found
+    assert "ports 7947/tcp, 7948/udp" in found["firewall warning"][0]
+    code, found = await check(own, engine, tmp_path, "192.168.55.2")
+    assert code == 1
+    assert "ports 7947/tcp, 7948/udp" in found["firewall error"][0]
 
 
 @pytest.mark.parametrize(("runtime", "status"), [("runc", "ok"), ("broken", "error")])
@@ -116,11 +126,11 @@ async def test_check_shows_the_problems_of_the_daemon_and_a_swarm_of_the_engine(
 
 async def test_init_warns_of_problems_but_succeeds(hosts, engine, tmp_path):
     own, _ = hosts
-    own.set("net.ipv4.conf.all.rp_filter=1")
+    own.call(run, "nft", FIREWALL)
     node = FakeNode()
     node.engine_url = engine.url
     async with serve(node, tmp_path / "pyswarm.sock"):
         done = await pyswarm(own, "--host", f"unix://{tmp_path}/pyswarm.sock", "init")
     assert done.returncode == 0
-    assert "WARNING: containers in several networks can lose connections" in done.stderr
+    assert "WARNING: the firewall in nftables' table `inet office` drops forwarded packets" in done.stderr
     assert done.stdout.startswith("Swarm initialized")

@@ -1,19 +1,23 @@
 """pyswarm reports host settings that disturb container networks, and tells users how to correct them."""
 
+import asyncio
 import re
 import subprocess
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing
+from dataclasses import replace
 
 import pytest
 
+from core.linux.host_changes import HostChanges, Part
 from core.model import NetworkPeer, NetworkSettings, Subnet
 from core.ports import DATA_PATH_PORT
 from tests.support.fixtures import spoils_fixtures
 from tests.support.lab.cluster import CONFIG, PLAIN_NETWORKS, Cluster, ignoring_errors, new_hosts
 from tests.support.system.namespaces import Hosts, Namespace, run, udp_server
 from tests.support.waiting import wait_for
+from worker.network.changes import HostEvents
 from worker.network.host_subnets import host_subnets, overlapping_subnet
 from worker.network.kernel import Kernel
 from worker.network.plan import bridge_name
@@ -42,21 +46,26 @@ def kernel(host: Namespace) -> Iterator[Kernel]:
         yield found
 
 
-@pytest.mark.parametrize(
-    ("setting", "text"),
-    [
-        ("net.ipv4.ip_forward=0", "the host does not forward packets"),
-        ("net.ipv4.conf.all.rp_filter=1", "containers in several networks can lose connections"),
-    ],
-)
-def test_command_in_the_message_corrects_a_setting(host: Namespace, kernel: Kernel, setting: str, text: str) -> None:
-    assert host.call(kernel.problems, NETWORKS) == ()
-    host.set(setting)
-    (problem,) = (report.message for report in host.call(kernel.problems, NETWORKS))
-    assert text in problem
-    (command,) = re.findall("`(.+?)`", problem)
-    host.call(run, *command.split())
-    assert host.call(kernel.problems, NETWORKS) == ()
+@pytest.mark.parametrize("setting", ["net.ipv4.ip_forward", "net.ipv6.conf.all.forwarding"])
+def test_forwarding_is_turned_on_at_the_start_and_after_a_change(host: Namespace, kernel: Kernel, setting: str):
+    network = NETWORKS[ID]
+    subnets = (*network.settings.subnets, Subnet("fd00:7::/64", "fd00:7::1"))
+    networks = {ID: replace(network, settings=replace(network.settings, subnets=subnets))}
+    host.ip(f"link add {bridge_name(ID)} type bridge")
+    host.set(f"{setting}=0")
+    assert host.call(kernel.apply, networks) == {}
+    assert host.call(run, "sysctl", "-n", setting) == "1\n"
+    assert Part.FORWARDING in host.call(kernel.repair, HostChanges(links=True))
+    assert Part.FORWARDING not in host.call(kernel.repair, HostChanges(links=True))
+
+    async def turn_off() -> HostChanges:
+        with closing(HostEvents()) as events:
+            await events.wait()  # the first call returns at once
+            run("sysctl", "-w", f"{setting}=0")
+            return await events.wait()
+
+    assert Part.FORWARDING in host.call(kernel.repair, host.call(asyncio.run, turn_off()))
+    assert host.call(run, "sysctl", "-n", setting) == "1\n"
 
 
 def test_firewall_is_reported_until_it_has_a_rule_for_the_networks(host: Namespace, kernel: Kernel) -> None:
@@ -105,7 +114,6 @@ def cluster() -> Iterator[Cluster]:
     """Return a cluster of one host. The cluster's address pool contains the host's subnet."""
     with new_hosts(managers=1, workers=0) as hosts:
         host = hosts.host("m1")
-        host.run("sysctl", "-qw", "net.ipv4.conf.all.rp_filter=1")
         host.run("nft", FIREWALL)
         program = subprocess.Popen(host.command(sys.executable, "-c", PROGRAM))
         try:
@@ -129,7 +137,6 @@ def wait_for_text(cluster: Cluster, command: Sequence[str], text: str) -> None:
 @pytest.mark.parametrize(
     "text",
     [
-        "sysctl -w net.ipv4.conf.all.rp_filter=2",
         "table `inet office` drops forwarded packets",
         "another program uses the UDP port",
     ],

@@ -36,7 +36,7 @@ STATE = f"""
     iptables-nft -S; ip rule; ip -4 route show table all | sed 's/ linkdown//' | sort
     ip neigh show nud permanent | sort
     ip -oneline link show up | grep -o 'p[sv][wx][a-z0-9]*' | sort; bridge fdb show | grep dst | sort
-    cat /proc/sys/net/ipv4/conf/{BRIDGE}/rp_filter
+    cat /proc/sys/net/ipv4/conf/{BRIDGE}/rp_filter /proc/sys/net/ipv4/ip_forward
 """
 
 
@@ -68,6 +68,7 @@ def node() -> Iterator[FirewallHost]:
         (f"ip link set {DEVICE} nomaster", "links"),
         (f"ip link delete {device_name(INGRESS)}", "links"),
         (f"sysctl -w net.ipv4.conf.{BRIDGE}.rp_filter=1", "links"),
+        ("sysctl -w net.ipv4.ip_forward=0", "forwarding"),
     ],
 )
 def test_damage_is_repaired_and_counted(node: FirewallHost, damage: str, part: str) -> None:

@@ -20,7 +20,7 @@ def test_disk_error_is_a_finding_if_no_file_can_be_written():
 def test_check_uses_the_given_data_path_port(monkeypatch, tmp_path):
     checked, tried = [], []
 
-    def quick_findings(engine: object, state_dir: object, ports: tuple[Port, ...]) -> list[object]:
+    def quick_findings(engine: object, state_dir: object, ports: tuple[Port, ...], has_peers: bool) -> list[object]:
         checked.extend(ports)
         return []
 

@@ -3,14 +3,12 @@
 They raise FailedPrecondition or OSError if the kernel refuses.
 """
 
-from pathlib import Path
-
 from core.linux import iptables
 from core.linux.iptables import USER_CHAIN, OwnChain
 from worker.network.engine_firewall import moved
+from worker.network.forwarding import SETTINGS, is_off
 from worker.network.plan import BRIDGE_PREFIX
 
-_SETTINGS = {4: Path("/proc/sys/net/ipv4/ip_forward"), 6: Path("/proc/sys/net/ipv6/conf/all/forwarding")}
 _USER_JUMP = f"-j {USER_CHAIN}"
 _RULES = (
     f"-i {BRIDGE_PREFIX}+ -j ACCEPT",
@@ -30,13 +28,13 @@ class Forwarding:
         """Turn on forwarding for an IP version. A host that did not forward before still forwards only for tasks."""
         if version in self._versions:
             return
-        is_off = _SETTINGS[version].read_text().strip() == "0"
+        was_off = is_off(version)
         for program in iptables.programs(version):
             self._apply(program)
-            if is_off:
+            if was_off:
                 iptables.change(program, ["-P FORWARD DROP"])
-        if is_off:
-            _SETTINGS[version].write_text("1")
+        if was_off:
+            SETTINGS[version].write_text("1")
         self._versions.add(version)
 
     def repair(self) -> bool:
@@ -47,7 +45,7 @@ class Forwarding:
     def remove(self) -> None:
         """Remove the exceptions. Forwarding stays on, because other programs may use it by now."""
         self._versions.clear()
-        for version in _SETTINGS:
+        for version in SETTINGS:
             for program in iptables.programs(version):
                 self._chain.remove(program)
 

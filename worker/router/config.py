@@ -1,7 +1,7 @@
 """Writes a layout as HAProxy's configuration.
 
 The configuration is valid for HAProxy 2.6 to 3.5. Its paths are relative to the folder of the router task, except
-those of servers' sockets: from 3.5 on, the worker leaves that folder after its start.
+those of servers' sockets: from 3.4 on, the worker leaves that folder after its start.
 """
 
 import re
@@ -71,7 +71,7 @@ global
 .if version_atleast(2.9) && version_before(3.2)
   tune.disable-zero-copy-forwarding
 .endif
-.if version_atleast(3.5)
+.if version_atleast(3.4)
   chroot /
 .endif
   ssl-load-extra-files none

@@ -36,6 +36,10 @@ def restart_with_strict_engine(host: Host, folder: Path) -> None:
     assert LOOPBACK not in host.run("docker", "info").stdout
 
 
+def visit(host: Host) -> str:
+    return curl(host, f"http://{HOST}/", "--compressed").body
+
+
 def test_built_image_and_router_start(tmp_path: Path) -> None:
     project = tmp_path / "project"
     project.mkdir()
@@ -47,6 +51,6 @@ def test_built_image_and_router_start(tmp_path: Path) -> None:
         cluster.form()
         for builder in ("client", "node"):
             (project / "index.html").write_text(builder)
-            web = {"build": ".", "init": True, "x-routes": [{"host": HOST, "port": 80, "tls": "off"}]}
+            web = {"build": ".", "init": True, "x-routes": [{"host": HOST, "port": 80, "tls": "off", "compress": True}]}
             shop.deploy({"web": web}, f"--builder={builder}")
-            wait_for("the new page is served", lambda page=builder: curl(host, f"http://{HOST}/").body == page)
+            wait_for("the new page is served", lambda page=builder: visit(host) == page)

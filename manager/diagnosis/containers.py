@@ -38,7 +38,7 @@ def quoted(title: str, text: str) -> tuple[str, ...]:
     if not lines:
         return ()
     numbers = _telling_lines(lines)
-    shown = []
+    shown: list[str] = []
     for number in numbers:
         if shown and number - 1 not in numbers:
             shown.append("...")

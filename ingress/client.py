@@ -8,6 +8,7 @@ import asyncio
 import os
 import signal
 import socket
+import sys
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
@@ -56,7 +57,7 @@ log = logger("ingress")
 
 
 class _Outdated(Exception):
-    """The running relay has another version or other settings, and must not be replaced yet."""
+    """The running relay has another version, installation or settings, and must not be replaced yet."""
 
 
 class RelayPorts:
@@ -312,7 +313,9 @@ class RelayPorts:
         except PyswarmError as error:
             log.warning("the running relay does not answer and is replaced", pid=channel.relay_pid, error=error.message)
         else:
-            if hello.get("version") == control.VERSION and hello.get("settings") == list(self._settings):
+            # A relay of an earlier installation would keep that one's Python and OpenSSL, without their fixes.
+            is_current = hello.get("version") == control.VERSION and hello.get("installation") == sys.prefix
+            if is_current and hello.get("settings") == list(self._settings):
                 log.info("running relay adopted", pid=channel.relay_pid, plan_version=hello.get("plan_version"))
                 self._saved = saved_state.load(self._state_file, hello.get("plan_version"))
                 return True

@@ -10,7 +10,6 @@ jobs:
       - uses: actions/checkout@v5
         with: {persist-credentials: false}
       - run: scripts/audit
-      - run: sudo apt-get update -qq && sudo scripts/install-packages binutils-aarch64-linux-gnu
       - run: scripts/release --publish
         env:
           GH_TOKEN: ${{ github.token }}

@@ -6,6 +6,7 @@ relay a plan, which lists the ports and their tasks.
 
 import errno
 import os
+import sys
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 
@@ -90,6 +91,7 @@ class Relay:
     def _hello(self, message: Message) -> Message:
         return {
             "version": control.VERSION,
+            "installation": sys.prefix,
             "settings": self._settings,
             "plan_version": self._plan.version,
         }

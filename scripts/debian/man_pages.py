@@ -6,9 +6,6 @@ from pathlib import Path
 
 import click
 
-import pyswarm_orchestrator  # noqa: F401 - makes the packages of the wheel importable
-
-# isort: split
 from pyswarm.cli.main import cli
 
 

@@ -13,7 +13,7 @@ from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.daemon.launch import LOG
 from tests.support.lab.cluster import Cluster, new_hosts
 from tests.support.system.arm64_machine import ADDRESS, NAME, SLOW, SLOW_DAEMON, arm64_busybox, arm64_machine
-from tests.support.system.debian_machine import build_package, install_arm64_binutils
+from tests.support.system.debian_machine import build_package
 from tests.support.system.qemu import emulated
 from tests.support.system.ssh import Laptop
 from tests.support.waiting import wait_for
@@ -78,7 +78,6 @@ class MixedCluster:
 
 @pytest.fixture(scope="module")
 def package() -> Path:
-    install_arm64_binutils()
     return build_package("arm64")
 
 

@@ -67,23 +67,9 @@ def test_version_of_the_package_sorts_between_the_last_and_the_next_release(pack
         assert subprocess.run(["dpkg", "--compare-versions", version, relation, other]).returncode == 0, version
 
 
-def test_package_has_the_locked_libraries_for_each_python_that_it_accepts(package):
-    def output(*arguments):
-        return subprocess.run(["dpkg-deb", *arguments], capture_output=True, text=True, check=True).stdout
-
-    first, end = map(int, re.findall(r"python3 \(.. 3\.(\d+)\)", output("-f", package, "Depends")))
-    assert first <= 11 < 14 < end
-    locked = set(re.findall(r"(?m)^(\S+)==(\S+)", (PROJECT / "requirements.lock").read_text()))
-    files = output("-c", package)
-    for minor in range(first, end):
-        found = re.findall(rf"(?m)/python3\.{minor}/site-packages/(\w+)-([^/]+)\.dist-info/$", files)
-        libraries = {(name.lower().replace("_", "-"), version) for name, version in found}
-        assert {name for name, _ in libraries - locked} == {"pyswarm-orchestrator"}
-
-
 def test_containers_survive_upgrade_and_removal_of_the_package(machine, package, tmp_path):
     own = machine.disk / "opt/pyswarm"
-    pip_files = [own / name for name in ("bin/pip", ".gitignore", "lib/python3.11/site-packages/pip/__init__.py")]
+    pip_files = [own / name for name in ("bin/pip", "pyvenv.cfg", ".gitignore", "lib/python3.11/pip.py")]
     for file in pip_files:
         file.parent.mkdir(parents=True, exist_ok=True)
         file.touch()

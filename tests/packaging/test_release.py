@@ -12,7 +12,6 @@ import pytest
 from pyswarm.tools.dev.image import built_from_busybox
 from tests.support.checkout import ROOT, copy_checkout
 from tests.support.lab.cluster import fetch
-from tests.support.system.debian_machine import install_arm64_binutils
 from tests.support.system.new_machines import laptop, machines
 
 __all__ = ["laptop", "machines"]
@@ -50,7 +49,6 @@ def clone(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def released(clone: Path) -> Path:
-    install_arm64_binutils()
     subprocess.run([clone / "scripts/release"], env=ENVIRONMENT, check=True)
     return clone / "dist/release"
 
@@ -72,6 +70,7 @@ def test_package_has_only_libraries_of_its_architecture(released, tmp_path, arch
     (package,) = released.glob(f"*_{architecture}.deb")
     assert subprocess.check_output(["dpkg-deb", "-f", package, "Architecture"], text=True) == f"{architecture}\n"
     subprocess.run(["dpkg-deb", "-x", package, tmp_path], check=True)
+    subprocess.run(["tar", "-C", tmp_path, "-xf", tmp_path / "usr/lib/pyswarm/archive.tar.gz"], check=True)
     assert {int.from_bytes(file.read_bytes()[18:20], "little") for file in tmp_path.rglob("*.so")} == {machine}
     assert (tmp_path / "usr/share/man/man1/pyswarm.1.gz").exists()
 

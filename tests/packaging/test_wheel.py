@@ -23,9 +23,11 @@ print(*(sys.modules[name].__file__ for name in sys.argv[1:]), sep="\\n")
 """Loads the daemon of a manager, and prints the files of the packages."""
 PACK = """
 import pyswarm_orchestrator
-from pyswarm.client.hosts.wheel import own_wheel
-name, data = own_wheel()
-open(name, "wb").write(data)
+import zipfile
+from pyswarm.client.archive.own_files import own_files
+with zipfile.ZipFile("own.zip", "w") as packed:
+    for path, content in own_files().items():
+        packed.writestr(path, content)
 """
 START_RELAY = """
 import subprocess
@@ -140,13 +142,13 @@ def test_command_runs_from_the_wheel_without_the_checkout(wheel: Path, environme
     assert loaded.stdout.splitlines() == expected, loaded.stderr
 
 
-def test_installed_client_packs_the_same_wheel_for_hosts(wheel: Path, environment: Environment) -> None:
+def test_installed_client_gives_hosts_the_files_of_its_wheel(wheel: Path, environment: Environment) -> None:
     environment.install(wheel)
     assert environment.run("python", "-c", PACK).stderr == ""
-    with zipfile.ZipFile(wheel) as built, zipfile.ZipFile(environment.folder / wheel.name) as packed:
-        assert sorted(packed.namelist()) == sorted(built.namelist())
-        different = {Path(name).name for name in built.namelist() if packed.read(name) != built.read(name)}
-        assert different == {"RECORD", "WHEEL"}
+    with zipfile.ZipFile(wheel) as built, zipfile.ZipFile(environment.folder / "own.zip") as packed:
+        names = [name for name in built.namelist() if not name.endswith(("/RECORD", "/WHEEL"))]
+        assert sorted(packed.namelist()) == sorted(names)
+        assert [name for name in names if packed.read(name) != built.read(name)] == []
 
 
 @pytest.mark.parametrize("package", ["core", "proto", "pyswarm"])

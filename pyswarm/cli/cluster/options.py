@@ -42,8 +42,7 @@ package_option = click.option(
     "--package",
     type=click.Path(path_type=Path),
     metavar="FILE",
-    help="Install this Debian package of pyswarm through SSH (default: this command's own version, with libraries from "
-    "PyPI).",
+    help="Install this Debian package of pyswarm through SSH (default: this command's own version).",
 )
 packages_option = click.option(
     "--package",
@@ -51,6 +50,6 @@ packages_option = click.option(
     type=click.Path(path_type=Path),
     metavar="FILE",
     multiple=True,
-    help="Install this Debian package of pyswarm through SSH (default: this command's own version, with libraries from "
-    "PyPI). Repeat it for hosts of several architectures.",
+    help="Install this Debian package of pyswarm through SSH (default: this command's own version). "
+    "Repeat it for hosts of several architectures.",
 )

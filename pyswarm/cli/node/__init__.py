@@ -13,7 +13,6 @@ node = Group(
         "ps": ("pyswarm.cli.node.listing", "ps", "List the tasks of one or more nodes (default: this node)"),
         "rm": ("pyswarm.cli.node.remove", "remove", "Remove one or more nodes from the cluster"),
         "update": ("pyswarm.cli.node.change", "update", "Update a node"),
-        "repair": ("pyswarm.cli.node.repair", "repair", "Install pyswarm again on a host where it no longer runs"),
         "upgrade": ("pyswarm.cli.node.upgrade", "upgrade", "Upgrade pyswarm on the nodes"),
     },
     help="Manage nodes.",

@@ -53,7 +53,6 @@ EXAMPLES = {
     "notify add": ["pyswarm notify add team - < url-file", "pyswarm notify add --heartbeat watch - < url-file"],
     "team create": ["pyswarm team create shop --domains shop.example.com --max-memory 16G"],
     "team update": ["pyswarm team update shop --allow backup:offsite --ports-rm 8000-8099"],
-    "node repair": ["pyswarm node repair root@192.0.2.1"],
     "node upgrade": ["pyswarm node upgrade", "pyswarm node upgrade --reboot", "pyswarm node upgrade admin@192.0.2.4"],
     "gateway enable": ["pyswarm gateway enable ops.example.com"],
     "user add": [

@@ -1,16 +1,16 @@
 """What a host has, and what follows from it for the installation."""
 
-import re
 from dataclasses import dataclass
 
 from core.errors import FailedPrecondition
 from core.executors import DOCKER_SNAP, NATIVE
+from pyswarm.client.archive.libraries import PROCESSORS
 
 SURVEY = """
 PATH=$PATH:/usr/sbin:/sbin
 echo
 echo "system=$(uname -s)"
-echo "python=$(/usr/bin/python3 -V 2>/dev/null)"
+echo "processor=$(uname -m)"
 for name in apt-get dockerd pyswarm conmon crun runc podman skopeo tini; do
     command -v $name >/dev/null && echo has=$name
 done
@@ -22,9 +22,7 @@ grep -qs Y /sys/module/apparmor/parameters/enabled && echo has=apparmor
 true
 """
 """A shell script whose output `parse_facts` reads. It changes nothing."""
-_OLDEST_PYTHON = (3, 11)
 _NEEDED = (
-    "python3",
     "libnftables1",
     "libstdc++6",
     "iproute2",
@@ -44,8 +42,7 @@ _BY_HAND = "install the Docker Engine and pyswarm by hand (see Installation in t
 @dataclass(frozen=True)
 class Facts:
     system: str
-    python: tuple[int, ...]
-    """The version of the system's Python; empty if it has none."""
+    processor: str
     has: frozenset[str]
     """Names of programs, `systemd`, `apparmor`, `state` for the state of a node, `native` for this executor, and `snap`
     for Docker's snap."""
@@ -54,14 +51,24 @@ class Facts:
 def parse_facts(output: str) -> Facts:
     pairs = [line.partition("=")[::2] for line in output.splitlines()]
     values = dict(pairs)
-    python = tuple(map(int, re.findall(r"[0-9]+", values.get("python", ""))[:2]))
-    return Facts(values.get("system", ""), python, frozenset(value for key, value in pairs if key == "has"))
+    has = frozenset(value for key, value in pairs if key == "has")
+    return Facts(values.get("system", ""), values.get("processor", ""), has)
+
+
+def architecture_of(facts: Facts) -> str:
+    """Return Debian's name for the host's architecture. Raises FailedPrecondition if there is no archive for it."""
+    for architecture, processor in PROCESSORS.items():
+        if processor == facts.processor:
+            return architecture
+    raise FailedPrecondition(
+        f"the automatic installation is for {' and '.join(PROCESSORS)}, but this host has {facts.processor}: {_BY_HAND}"
+    )
 
 
 def system_packages(facts: Facts, has_package: bool, executor: str | None = None) -> list[str]:
-    """Return the packages that apt must provide before pyswarm is installed, from a package or else from its files.
+    """Return the packages that apt must provide before pyswarm is installed; none if the host has no apt.
 
-    Raises FailedPrecondition if the host lacks something that cannot be installed.
+    `pyswarm check` then names the missing programs. Raises FailedPrecondition if pyswarm cannot be installed.
     """
     if facts.system != "Linux":
         raise FailedPrecondition(f"a node needs Linux, but this host runs {facts.system or 'an unknown system'}")
@@ -76,13 +83,8 @@ def system_packages(facts: Facts, has_package: bool, executor: str | None = None
     if packages and "apparmor" in facts.has:
         packages.append("apparmor")
     if has_package or "pyswarm" not in facts.has:
-        packages += [*_NEEDED, *(() if has_package else ("python3-venv",))]
-        if facts.python and facts.python < _OLDEST_PYTHON:
-            found, oldest = (".".join(map(str, version)) for version in (facts.python, _OLDEST_PYTHON))
-            raise FailedPrecondition(
-                f"this host has Python {found}, but pyswarm needs {oldest}: use Debian 12, Ubuntu 24.04 or later"
-            )
-    for name in ("apt-get", "systemd"):
-        if packages and name not in facts.has:
-            raise FailedPrecondition(f"the automatic installation needs {name}, which this host lacks: {_BY_HAND}")
-    return packages
+        architecture_of(facts)
+        packages += _NEEDED
+    if packages and "systemd" not in facts.has:
+        raise FailedPrecondition(f"the automatic installation needs systemd, which this host lacks: {_BY_HAND}")
+    return packages if "apt-get" in facts.has else []

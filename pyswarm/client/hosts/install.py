@@ -1,4 +1,4 @@
-"""Installs pyswarm and its executor's programs on a host with apt and systemd. Each step can be repeated."""
+"""Installs pyswarm and its executor's programs on a host with systemd. Each step can be repeated."""
 
 import re
 from collections.abc import Callable, Sequence
@@ -7,9 +7,11 @@ from pathlib import Path
 
 from core.errors import FailedPrecondition, InvalidArgument
 from core.versions import order_of
-from pyswarm.client.hosts.facts import Facts, system_packages
+from pyswarm.client.archive.build import INSTALL_SCRIPT, VERSION_FILE, own_archive
+from pyswarm.client.archive.libraries import SITE_PACKAGES
+from pyswarm.client.archive.own_files import PACKAGES_FOLDER
+from pyswarm.client.hosts.facts import SURVEY, Facts, architecture_of, parse_facts, system_packages
 from pyswarm.client.hosts.shell import RootShell
-from pyswarm.client.hosts.wheel import LOCK, own_wheel
 from pyswarm.common.socket_path import SOCKET_GROUP
 
 Report = Callable[[str], None]
@@ -73,56 +75,50 @@ dpkg --print-architecture
 """
 _PACKAGE_ARCHITECTURE = "dpkg-deb -f pyswarm.deb Architecture\n"
 _PACKAGE = "apt_install ./pyswarm.deb\n"
-# The Debian package replaces this layout (scripts/debian/postinst). The link comes last: it marks a whole installation.
-_FILES = f"""
+# The Debian package replaces the unit and the link (scripts/debian/postinst). The link comes last: it marks a whole
+# installation. Up to 0.7.0, the folder was a virtual environment.
+_ARCHIVE = f"""
 home=/opt/pyswarm
 others=$(ls -Am -I .gitignore $home 2>/dev/null | head -n 3) # a purge of version 0.3.0 has left venv's .gitignore
-test -e $home/pyvenv.cfg || test -z "$others" || fail "$home has other files: move them away: $others"
-cat >"$1"
-unit=/etc/systemd/system/pyswarm.service is_edited=
-for shipped in $(find $home/lib -name pyswarm.service 2>/dev/null); do
-    test ! -f $unit || test ! -f $shipped || cmp -s $unit $shipped || is_edited=yes
+test -e $home/versions || test -e $home/pyvenv.cfg || test -z "$others" ||
+    fail "$home has other files: move them away: $others"
+unit=/etc/systemd/system/pyswarm.service
+shipped_units=$(find $home -name pyswarm.service 2>/dev/null || true)
+is_edited=
+test ! -f $unit || test -z "$shipped_units" || is_edited=yes
+for shipped in $shipped_units; do
+    ! cmp -s $unit $shipped || is_edited=
 done
-advice="The installation has failed. The host needs PyPI for it; otherwise, give a Debian package with --package."
-step /usr/bin/python3 -m zipfile -e "$1" files
-step /usr/bin/python3 -m venv --without-pip $home
-step $home/bin/python3 -Im ensurepip --upgrade --default-pip # venv would hide its errors
-pip="$home/bin/pip install --no-cache-dir --disable-pip-version-check"
-step $pip -c files/*.dist-info/{LOCK} "./$1"
-test -z "${{2-}}" || step $pip --force-reinstall --no-deps "./$1" # an interrupted upgrade may have left a part
+advice="pyswarm cannot be installed in $home. Correct this on the host, and run the command again."
+cat >archive.tar.gz || fail "$advice"
+step sh -c "$1" install.sh archive.tar.gz $home
 advice="The daemon cannot be set up. Correct this on the host, and run the command again."
+files=$home/current/{SITE_PACKAGES}/{PACKAGES_FOLDER}/pyswarm/daemon
+put() {{
+    step install -D -m 644 "$files/$1" "$2.new"
+    step sync "$2.new"
+    step mv "$2.new" "$2"
+}}
 step groupadd --force --system {SOCKET_GROUP}
 step systemctl unmask pyswarm.service # the removal of the Debian package masks it
-test -n "$is_edited" || cp files/pyswarm_orchestrator/packages/pyswarm/daemon/pyswarm.service $unit
-step install -D -m 644 files/pyswarm_orchestrator/packages/pyswarm/daemon/needrestart.conf \\
-    /etc/needrestart/conf.d/pyswarm.conf
-python=$(/usr/bin/python3 -c 'import sys; print("python%d.%d" % sys.version_info[:2])')
-for libraries in $home/lib/python3*; do # those for another Python would keep an old version of pyswarm and its unit
-    test $libraries = $home/lib/$python || step rm -rf $libraries
-done
+test -n "$is_edited" || put pyswarm.service $unit
+put needrestart.conf /etc/needrestart/conf.d/pyswarm.conf
+put sysctl.conf /etc/sysctl.d/zz-pyswarm.conf
 step systemctl daemon-reload
 step systemctl enable pyswarm.service
 ln -sf $home/bin/pyswarm /usr/local/bin/pyswarm
 """
-_LIST_VERSIONS = "echo /opt/pyswarm/lib/python3*/site-packages/pyswarm_orchestrator-*.dist-info"
+_INSTALLED_VERSION = f'echo "version=$(cat /opt/pyswarm/current/{VERSION_FILE} 2>/dev/null)"'
 _REQUIRE_LAYOUT = """
 test -e /opt/pyswarm || command -v pyswarm >/dev/null ||
     fail "pyswarm is not installed there: use 'pyswarm init --ssh' or 'pyswarm node add'"
-test -e /opt/pyswarm/pyvenv.cfg && test -d /run/systemd/system ||
+{ test -e /opt/pyswarm/versions || test -e /opt/pyswarm/pyvenv.cfg; } && test -d /run/systemd/system ||
     fail "pyswarm was installed there by other means than its package or SSH. Upgrade it in the same way, restart" \\
         "its daemon, and run this command again."
 """
 _REQUIRE_VERSION = """
 given=$(dpkg-deb -f pyswarm.deb Version | sed 's/~/./; s/+.*//')
 test "$given" = "$1" || fail "the package has version $given, but this command has $1: use the same version of both"
-"""
-_TRY_FILES = f"""
-pip="/opt/pyswarm/bin/pip --no-cache-dir --disable-pip-version-check"
-cat >"$1"
-$pip --version >/dev/null 2>&1 || exit 0 # the installation brings pip, or repairs it
-advice="The host needs PyPI for the upgrade; otherwise, give a Debian package with --package."
-step /usr/bin/python3 -m zipfile -e "$1" files
-step $pip install --dry-run -c files/*.dist-info/{LOCK} "./$1"
 """
 _WITHOUT_RESTART = "export PYSWARM_NO_RESTART=1\n"  # for scripts/debian/postinst
 _RESTART = """
@@ -160,25 +156,29 @@ def package_for(shell: RootShell, packages: Sequence[bytes]) -> bytes | None:
 
 
 def install(shell: RootShell, facts: Facts, package: bytes | None, executor: str | None, report: Report) -> None:
-    """Install what the host lacks. Without `package`, a host that has no pyswarm gets this client's own files."""
-    wheel = own_wheel() if package is None and "pyswarm" not in facts.has else None
+    """Install what the host lacks. Without `package`, a host that has no pyswarm gets this client's own version."""
+    archive = None
+    if package is None and "pyswarm" not in facts.has:
+        report(f"preparing pyswarm and its Python for {architecture_of(facts)}")
+        archive = own_archive(architecture_of(facts))
     if packages := system_packages(facts, package is not None, executor):
         report("installing " + ("the Docker Engine and other " if "docker.io" in packages else "") + "system packages")
         _run(shell, _SYSTEM_PACKAGES, *packages)
     if package is not None:
         report("installing pyswarm's package")
         _run(shell, _RECEIVE_PACKAGE + _PACKAGE, input=package)
-    elif wheel is not None:
-        report("installing pyswarm and its libraries")
-        _run(shell, _FILES, wheel[0], input=wheel[1])
+    elif archive is not None:
+        report("installing pyswarm")
+        _run(shell, _ARCHIVE, INSTALL_SCRIPT.read_text(), input=archive)
 
 
-def upgrade(shell: RootShell, facts: Facts, package: bytes | None) -> None:
-    """Install `package`, or else this client's own files, over an earlier version. Do not restart the daemon."""
-    _run(shell, _SYSTEM_PACKAGES, *system_packages(replace(facts, has=facts.has - {"pyswarm"}), package is not None))
+def upgrade(shell: RootShell, package: bytes | None) -> None:
+    """Install `package`, or else this client's own version, beside an earlier one. Do not restart the daemon."""
+    facts = _survey(shell)
+    if packages := system_packages(replace(facts, has=facts.has - {"pyswarm"}), package is not None):
+        _run(shell, _SYSTEM_PACKAGES, *packages)
     if package is None:
-        name, content = own_wheel()
-        _run(shell, _FILES, name, "again", input=content)
+        _run(shell, _ARCHIVE, INSTALL_SCRIPT.read_text(), input=own_archive(architecture_of(facts)))
     else:
         _run(shell, _RECEIVE_PACKAGE + _WITHOUT_RESTART + _PACKAGE, input=package)
 
@@ -190,10 +190,10 @@ def restart(shell: RootShell) -> None:
 def check_upgradable(shell: RootShell, package: bytes | None, version: str) -> None:
     """Raise PyswarmError if pyswarm was installed by other means or is newer, or if `package` lacks `version`.
 
-    Without a package, also raise it if the host cannot get the libraries.
+    Without a package, also raise it if this machine cannot build the archive for the host.
     """
     _run(shell, _REQUIRE_LAYOUT)
-    for installed in re.findall(r"pyswarm_orchestrator-(\d\S*)\.dist-info", shell.output("sh", "-c", _LIST_VERSIONS)):
+    for installed in re.findall(r"version=(\d\S*)", shell.output("sh", "-c", _INSTALLED_VERSION)):
         if order_of(installed) > order_of(version):
             raise FailedPrecondition(
                 f"{shell.address.host} has pyswarm {installed}, which is newer than this command's {version}: upgrade "
@@ -202,14 +202,17 @@ def check_upgradable(shell: RootShell, package: bytes | None, version: str) -> N
     if package is not None:
         _run(shell, _RECEIVE_PACKAGE + _REQUIRE_VERSION, version, input=package[:_CONTROL_BYTES])
     else:
-        name, content = own_wheel()
-        _run(shell, _TRY_FILES, name, input=content)
+        own_archive(architecture_of(_survey(shell)))
 
 
 def require_package(shell: RootShell, package: bytes | None) -> None:
     """Raise OperationFailed if `package` is given, but is not the one that the node has."""
     if package is not None:
         _run(shell, _RECEIVE_PACKAGE + _REQUIRE_PACKAGE, input=package[:_CONTROL_BYTES])
+
+
+def _survey(shell: RootShell) -> Facts:
+    return parse_facts(shell.output("sh", "-c", SURVEY))
 
 
 def _run(shell: RootShell, script: str, *arguments: str, input: bytes = b"") -> str:

@@ -146,8 +146,7 @@ class NewNode:
         if swarm is None and "state" in facts.has:
             raise self._refusal(
                 "it has the state of a node in /var/lib/pyswarm, but no daemon runs. Start the daemon there with "
-                "`systemctl start pyswarm`, and run this command again. After an upgrade of its system, run "
-                f"`pyswarm node repair {self.address.login}`."
+                "`systemctl start pyswarm`, and run this command again."
             )
         if swarm is not None and swarm["LocalNodeState"] == "locked":
             raise self._refusal(f"it is a locked manager: run `pyswarm -H {self.address} unlock` first")

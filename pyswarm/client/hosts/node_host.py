@@ -5,7 +5,6 @@ from contextlib import ExitStack, suppress
 
 from pyswarm.client.errors import OperationFailed
 from pyswarm.client.hosts import install
-from pyswarm.client.hosts.facts import SURVEY, parse_facts
 from pyswarm.client.hosts.shell import AskPassword, root_shell
 from pyswarm.client.retry import wait_until
 from pyswarm.client.ssh.address import SshAddress
@@ -39,8 +38,8 @@ class NodeHost:
         )
 
     def install(self, package: bytes | None) -> None:
-        """Install over the present version. The daemon keeps running until `restart`."""
-        install.upgrade(self.shell, parse_facts(self.shell.output("sh", "-c", SURVEY)), package)
+        """Install beside the present version. The daemon keeps running until `restart`."""
+        install.upgrade(self.shell, package)
 
     def restart(self) -> None:
         install.restart(self.shell)

@@ -24,7 +24,6 @@ class Dialer:
     def __init__(self, session: Session | SharedLogin, path: str, timeout: float) -> None:
         dial = ("pyswarm", "--host", f"unix://{session.address.socket}", "system", "dial-stdio")
         self._command = session.command(shlex.join(dial))
-        self._login = session.address.login
         self._path = path
         self.is_at_limit = False
         """Whether the server has refused the last connection, because too many are open (MaxSessions)."""
@@ -56,11 +55,6 @@ class Dialer:
         output = (done.stderr or done.stdout).decode(errors="replace").strip()
         if done.returncode == _NOT_FOUND:
             return "pyswarm is not installed there. To create a cluster on the host, use `pyswarm init --ssh`."
-        if done.returncode and "ModuleNotFoundError" in output:
-            return (
-                "pyswarm cannot import its modules there, as after a system upgrade with a new Python. Run "
-                f"`pyswarm node repair {self._login}`."
-            )
         if done.returncode and "dial-stdio" in output:
             return (
                 "its socket cannot be forwarded. Check that the daemon runs, that this user may open the socket, and "

@@ -8,7 +8,6 @@ import random
 import shlex
 import signal
 import subprocess
-import sys
 from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -474,13 +473,3 @@ async def test_large_upload_arrives_and_a_refusal_keeps_its_reason(hosts, monkey
             await asyncio.to_thread(client.put, "/pyswarm/blobs/none", chunks, {})
         await asyncio.to_thread(client.put, f"/pyswarm/blobs/{digest}", chunks, {})
         assert not (await asyncio.to_thread(client.post, "/pyswarm/blobs/missing", {"Digests": [digest]}))["Missing"]
-
-
-async def test_repair_is_advised_if_pyswarm_lacks_its_modules(hosts, tmp_path):
-    m1 = await hosts.add("m1")
-    await hosts.stop_daemon("m1")
-    program = tmp_path / "pyswarm"
-    program.write_text(f"#!{sys.executable} -IS\nimport pyswarm\n")
-    program.chmod(0o755)
-    hosts.laptop.local_sshd("m1", f"SetEnv PATH={tmp_path}")
-    assert "node repair root@m1`" in (await hosts.run("-H", m1, "version")).stderr

@@ -130,7 +130,7 @@ def test_cluster_of_the_readme_lives_from_init_to_purge_on_debian_13(machines, l
         wait_for("apt meets the lock", lambda: adding.done() or w1.run(*waits, check=False).returncode == 0, 180)
         assert not adding.done(), adding.result()
     adding.result()
-    print(m1.run("sh", "-c", "docker version; docker buildx version; haproxy -v; python3 -V").stdout)
+    print(m1.run("sh", "-c", "docker version; docker buildx version; haproxy -v").stdout)
     assert "the Docker Engine starts containers" in w1.run("pyswarm", "check").stdout
     assert "io.containerd.snapshotter" in w1.run("docker", "info").stdout
     m1.run("docker", "import", "-", "busybox", input=built_from_busybox())  # the machines reach no registry
@@ -174,10 +174,10 @@ def test_cluster_of_the_readme_lives_from_init_to_purge_on_debian_13(machines, l
     for host in (m1, w1):
         own = host.disk / "opt/pyswarm"
         shutil.copy(package, host.disk / "root/pyswarm.deb")
-        with missing_files(own / "bin/python3", own / "lib/python3.13/site-packages/uvloop/__init__.py") as missing:
+        with missing_files(own / "bin/pyswarm", (own / "current").resolve() / "bin/python3") as missing:
             host.run("apt-get", "install", "-y", "--no-install-recommends", "/root/pyswarm.deb")
         assert not missing
-        assert not list(own.rglob("pip"))
+        assert not os.path.lexists(host.disk / "usr/local/bin/pyswarm")
         wait_until_all_serves()
     assert "nothing was changed" in laptop.pyswarm(*add[1:], "--package", str(package)).stderr
 

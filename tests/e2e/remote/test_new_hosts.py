@@ -1,4 +1,4 @@
-"""`init --ssh` and `node add` on Debian machines with systemd, whose apt and pip use local folders."""
+"""`init --ssh` and `node add` on Debian machines with systemd, whose apt uses a local folder."""
 
 import threading
 from contextlib import contextmanager, suppress
@@ -46,11 +46,11 @@ def command_lines():
 def test_hosts_become_nodes_once_and_no_token_is_in_a_command_line(machines, laptop):
     m1, m2 = machines.new("m1", has_engine=False), machines.new("m2")
     m1.run("sh", "-c", "ip link add eth1 type bridge; ip address add 192.0.2.9/24 dev eth1; ip link set eth1 up")
-    (m1.disk / "srv/wheels").rename(m1.disk / "srv/later")
+    m1.run("sh", "-c", "mkdir /opt/pyswarm && mount -t tmpfs -o size=20m tmpfs /opt/pyswarm")
     failed = laptop.run("init", "--ssh", "root@m1")
-    assert (failed.exit, "The host needs PyPI" in failed.stderr) == (1, True), failed.stderr
+    assert (failed.exit, "the disk is full" in failed.stderr) == (1, True), failed.stderr
     assert laptop.pyswarm("context", "show").stdout == "default\n"
-    (m1.disk / "srv/later").rename(m1.disk / "srv/wheels")
+    m1.run("mount", "-o", "remount,size=1g", "/opt/pyswarm")
 
     created = laptop.pyswarm("init", "--ssh", "root@m1")
     print(failed.stderr, created.stderr, created.stdout)

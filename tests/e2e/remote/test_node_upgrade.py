@@ -39,8 +39,9 @@ def versions(machines: Machines) -> list[str]:
 
 
 def installed(machines: Machines) -> set[str]:
-    pattern = "opt/pyswarm/lib/python3*/site-packages/pyswarm_orchestrator-*.dist-info"
-    return {path.name for name in NODES for path in machines.all[name].disk.glob(pattern)}
+    """Return the versions that the nodes would start. The last release has no file with its version."""
+    files = [machines.all[name].disk / "opt/pyswarm/current/PYSWARM_VERSION" for name in NODES]
+    return {file.read_text().strip() if file.exists() else OLD for file in files}
 
 
 def containers(machines: Machines) -> set[str]:
@@ -69,12 +70,9 @@ def check_nothing_changes_if_a_node_cannot_take_part(machines: Machines, laptop)
     assert (off.exit, "cannot log in to w2" in off.stderr) == (1, True)
     minority = laptop.run("node", "upgrade", "root@m1", "root@w1")
     assert (minority.exit, "at least 1 of m2, m3" in minority.stderr) == (1, True)
-    wheels = machines.all["w1"].disk / "srv/wheels"
-    wheels.rename(wheels.with_name("later"))
-    machines.all["w1"].run("/opt/pyswarm/bin/pip", "uninstall", "-y", "cronsim")  # as if the version needed a new one
-    without_pypi = laptop.run("node", "upgrade", *(f"root@{name}" for name in NODES))
-    assert (without_pypi.exit, "w1 cannot be upgraded. Nothing was changed" in without_pypi.stderr) == (1, True)
-    wheels.with_name("later").rename(wheels)
+    unusable_cache = {"XDG_CACHE_HOME": "/dev/null"}
+    without_archive = laptop.run("node", "upgrade", *(f"root@{name}" for name in NODES), environment=unusable_cache)
+    assert (without_archive.exit, "cannot be upgraded. Nothing was changed" in without_archive.stderr) == (1, True)
     assert (versions(machines), installed(machines)) == ([OLD] * len(NODES), files)
 
 
@@ -103,7 +101,7 @@ def test_five_nodes_are_upgraded_under_traffic_in_a_release_while_leaders_are_ki
             for line in command.stderr:
                 print(time.strftime("%X"), line, end="")
                 if line.endswith("restarting the daemon\n"):
-                    assert installed(machines) >= {f"pyswarm_orchestrator-{THIS_VERSION}.dist-info"}
+                    assert installed(machines) >= {THIS_VERSION}
                     kill_leader(machines)
         assert command.returncode == 0
         assert versions(machines) == [THIS_VERSION] * 3 + [OLD]
@@ -159,7 +157,7 @@ def test_command_finishes_an_upgrade_that_was_begun_by_hand_through_an_old_manag
     assert laptop.pyswarm("service", "ps", "-q", "-f", "desired-state=running", "web").lines == tasks
 
 
-def test_package_and_pip_upgrade_nodes_of_either_installation(machines, laptop, tmp_path):
+def test_package_and_archive_upgrade_nodes_of_either_installation(machines, laptop, tmp_path):
     names, package = ("m1", "w1", "w2"), build_package()
     older = str(with_version(package, "0.7.1", tmp_path / "older"))
     add_machines(machines, *names)

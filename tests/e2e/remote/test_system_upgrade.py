@@ -13,8 +13,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(3600)]
 
 __all__ = ["laptop", "machines"]
 WEB = ("--name=web", "--publish=8080:80", "--stop-grace-period=1s", "--no-resolve-image", "app", "sh", "-c", SERVE)
-REPAIR = ("node", "repair", "root@m1")
-REPLACE_LIBRARY = 'library=$(echo /usr/lib/*/libssl.so.3); cp "$library" /new; mv /new "$library"'
+REPLACE_LIBRARY = 'library=$(echo /usr/lib/*/libstdc++.so.6.*); cp "$library" /new; mv /new "$library"'
 
 
 def daemon_pid(machine: DebianMachine) -> str:
@@ -35,7 +34,7 @@ def test_needrestart_does_not_restart_the_daemon(machines: Machines, laptop: Lap
     assert daemon_pid(m1) != pid, "without the exemption, this update restarts the daemon"
 
 
-def test_single_server_is_repaired_after_an_upgrade_to_debian_13(machines: Machines, laptop: Laptop) -> None:
+def test_single_server_runs_on_after_an_upgrade_to_debian_13(machines: Machines, laptop: Laptop) -> None:
     m1 = machines.new("m1")
     if python_of(m1.disk) != "3.11":
         pytest.skip("needs Debian 12")
@@ -46,35 +45,5 @@ def test_single_server_is_repaired_after_an_upgrade_to_debian_13(machines: Machi
 
     machines.upgrade_to_debian_13("m1")
     machines.reboot("m1")
-    assert "No module named 'pyswarm'" in m1.run("pyswarm", "version", check=False).stderr
-    for command in (("node", "upgrade"), ("init", "--ssh", "root@m1")):
-        assert " ".join(REPAIR) in laptop.run(*command).stderr
-
-    libraries = m1.disk / "opt/pyswarm/lib"
-    newer = libraries / "python3.11/site-packages/pyswarm_orchestrator-99.0.dist-info"
-    newer.mkdir()
-    assert "has pyswarm 99.0, which is newer" in laptop.run(*REPAIR).stderr
-    newer.rmdir()
-
-    wheels = m1.disk / "srv/wheels"
-    hidden = wheels.rename(wheels.with_name("later"))
-    assert "The host needs PyPI" in laptop.run(*REPAIR).stderr
-    hidden.rename(wheels)
-
-    assert "`pyswarm -H ssh://root@m1 unlock`" in laptop.pyswarm(*REPAIR).stdout
-    laptop.pyswarm("-H", "ssh://root@m1", "unlock", stdin=key)
+    wait_for("the daemon takes the key", lambda: laptop.run("-H", "ssh://root@m1", "unlock", stdin=key).exit == 0)
     wait_for("the service responds", lambda: fetch(machines.addresses["m1"], 8080))
-    assert [folder.name for folder in libraries.iterdir()] == ["python3.13"]
-
-    pid = daemon_pid(m1)
-    assert "nothing was changed" in laptop.pyswarm(*REPAIR).stdout
-    assert daemon_pid(m1) == pid
-
-    # Before a reboot, the daemon and the containers still run without the libraries.
-    containers = m1.run("docker", "ps", "-q").stdout
-    (libraries / "python3.13").rename(libraries / "python3.12")
-    laptop.pyswarm(*REPAIR)
-    laptop.pyswarm("-H", "ssh://root@m1", "unlock", stdin=key)
-    laptop.pyswarm("service", "scale", "web=1")
-    assert daemon_pid(m1) != pid
-    assert m1.run("docker", "ps", "-q").stdout == containers

@@ -33,7 +33,7 @@ _SETUP = Path(__file__).with_name("arm64_setup")
 _PACKAGES = (
     *("?essential", "usr-is-merged", "mawk", "apt", "passwd", "procps", "dbus", "systemd-sysv", "openssh-server"),
     *("linux-image-cloud-arm64", "tiny-initramfs", "busybox-static", "kmod", "iproute2", "iptables", "libnftables1"),
-    *("python3", "ca-certificates", "haproxy", "restic", "rsync", "wireguard-go", "docker.io"),
+    *("ca-certificates", "haproxy", "restic", "rsync", "wireguard-go", "docker.io"),
     *("conmon", "crun", "runc", "podman", "skopeo", "tini"),
 )
 _MERGE_USR = 'for name in bin sbin lib; do mkdir -p "$1/usr/$name" && ln -s "usr/$name" "$1/$name"; done'

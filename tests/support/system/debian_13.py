@@ -26,15 +26,16 @@ def debian_13_apt(folder: Path, release: str = "trixie") -> list[str]:
 
 
 @locked("debian-13")
-def debian_13_system(packages: Sequence[str], setup: Path) -> Path:
+def debian_system(packages: Sequence[str], setup: Path, release: str = "trixie") -> Path:
     """Return the archive of a system in which the script `setup` has run. Build it, unless an earlier run did."""
     digest = hashlib.sha256(" ".join(packages).encode() + setup.read_bytes()).hexdigest()
-    archive = CACHE / f"debian-13.{digest[:16]}.tar"
+    archive = CACHE / f"{release}.{digest[:16]}.tar"
     if not archive.exists():
         new = archive.with_suffix(".new")
         flags = ("--format=tar", "--variant=essential", "--dpkgopt=force-unsafe-io", f"--include={','.join(packages)}")
         hooks = (f"--customize-hook=upload {setup} /tmp/setup", '--customize-hook=chroot "$1" sh -eu /tmp/setup')
-        subprocess.run(["mmdebstrap", *flags, *hooks, "trixie", new, "-"], input=debian_source(), text=True, check=True)
+        command = ["mmdebstrap", *flags, *hooks, release, new, "-"]
+        subprocess.run(command, input=debian_source(release), text=True, check=True)
         new.rename(archive)
     return archive
 

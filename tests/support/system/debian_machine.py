@@ -6,12 +6,12 @@ import subprocess
 import sys
 from pathlib import Path
 
+from pyswarm.client.archive.build import VERSION_FILE
 from pyswarm.tools.dev.cgroups import HostCgroup
 from tests.support.lab.cluster import CONFIG
 from tests.support.lab.images import build_images
-from tests.support.system.apt import install
 from tests.support.system.cgroups import occupy_controllers
-from tests.support.system.debian_13 import debian_13_system
+from tests.support.system.debian_13 import debian_system
 from tests.support.waiting import wait_for
 
 RECIPE = Path(__file__).parents[3] / "vagrant/pyswarm-machine"
@@ -60,11 +60,6 @@ exec env -i container=other PATH=/usr/sbin:/usr/bin /sbin/init
 """
 
 
-def install_arm64_binutils() -> None:
-    """Install what scripts/package needs for arm64."""
-    install("aarch64-linux-gnu-strip", "binutils-aarch64-linux-gnu")
-
-
 def build_package(architecture: str = "") -> Path:
     """Build pyswarm's Debian package, by default for this machine's architecture, and return its path."""
     project = RECIPE.parents[1]
@@ -76,8 +71,13 @@ def build_package(architecture: str = "") -> Path:
 def with_version(package: Path, version: str, folder: Path) -> Path:
     """Return a copy of the package that has another version. It is unpacked in `folder`."""
     subprocess.run(["dpkg-deb", "-R", package, folder], check=True)
-    for described in (folder / "DEBIAN/control", *folder.glob("opt/pyswarm/lib/*/*/pyswarm_*.dist-info/METADATA")):
+    archive, files = folder / "usr/lib/pyswarm/archive.tar.gz", folder.with_name(f"{folder.name}-archive")
+    files.mkdir()
+    subprocess.run(["tar", "-C", files, "-xf", archive], check=True)
+    for described in (folder / "DEBIAN/control", *files.glob("lib/*/*/pyswarm_*.dist-info/METADATA")):
         described.write_text(re.sub("(?m)^Version: .*", f"Version: {version}", described.read_text()))
+    (files / VERSION_FILE).write_text(f"{version}\n")
+    subprocess.run(["tar", "-C", files, "-I", "gzip -1", "-cf", archive, "."], check=True)
     built = folder.with_suffix(".deb")
     subprocess.run(["dpkg-deb", "-Zzstd", "-z1", "-b", folder, built], check=True, stdout=subprocess.DEVNULL)
     return built
@@ -94,11 +94,13 @@ class DebianMachine:
     def install_system(self, debian_13: bool = False, only_sshd: bool = False) -> None:
         """Build and unpack this machine's release, or Debian 13. Skip the test if apt cannot reach a mirror.
 
-        With `only_sshd`, Debian 13 has neither an engine nor Python.
+        With `only_sshd`, the system has neither an engine nor Python.
         """
         if debian_13:
             packages = _ONLY_SSHD if only_sshd else [*(RECIPE / "packages").read_text().split(), "docker-cli"]
-            archive = str(debian_13_system(packages, RECIPE / "setup"))
+            archive = str(debian_system(packages, RECIPE / "setup"))
+        elif only_sshd:
+            archive = str(debian_system(_ONLY_SSHD, RECIPE / "setup", "bookworm"))
         else:
             (archive,) = build_images(str(RECIPE))
         self.disk.mkdir()

@@ -1,4 +1,4 @@
-"""Debian machines with systemd and SSH, whose apt and pip use local folders, and the fixtures for them."""
+"""Debian machines with systemd and SSH, whose apt uses a local folder, and the fixtures for them."""
 
 import hashlib
 import math
@@ -27,7 +27,6 @@ _FOR_EVERY_NODE = (
     "iptables",
     "kmod",
     "libnftables1",
-    "python3-venv",
     "restic",
     "rsync",
     "wireguard-go",
@@ -66,7 +65,6 @@ class Machines:
             machine.run("apt-get", "purge", "-y", "docker.io", "containerd")
         apt = debian_13_apt(self._folder / f"{name}-apt") if debian_13 else ["apt-get"]
         provide_packages(machine.disk, apt, offers)
-        provide_wheels(machine.disk, "3.13" if debian_13 else python_of(machine.disk), self._folder)
         return machine
 
     def reboot(self, name: str) -> None:
@@ -84,7 +82,6 @@ class Machines:
         machine = self.all[name]
         shutil.rmtree(machine.disk / "srv/debs")
         provide_packages(machine.disk, debian_13_apt(self._folder / f"{name}-apt"), ["docker-cli"], "dist-upgrade")
-        provide_wheels(machine.disk, "3.13", self._folder)
         machine.run("apt-get", "update")
         machine.run("apt-get", "dist-upgrade", "-y", "--no-install-recommends", "-oDpkg::Options::=--force-confold")
 

@@ -11,7 +11,7 @@ from pyswarm.client.connection import Client
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.tools.dev.image import built_from_busybox
 from tests.support.servers.versions import unpack_last_release
-from tests.support.system.new_machines import LOCK, Machines
+from tests.support.system.new_machines import LOCK, Machines, provide_wheels, python_of
 from tests.support.system.ssh import Laptop
 
 MANAGERS = ("m1", "m2", "m3")
@@ -41,9 +41,11 @@ def using(laptop: Laptop, program: str) -> Iterator[None]:
 
 
 def add_machines(machines: Machines, *names: str) -> None:
-    """Boot machines with the image `app`."""
+    """Boot machines with the image `app`, and with what the last release installs: venv, and libraries from PyPI."""
     for name in names:
-        machines.new(name).run("docker", "import", "-", "app", input=built_from_busybox())
+        machine = machines.new(name, offers=["python3-venv"])
+        provide_wheels(machine.disk, python_of(machine.disk), machine.disk.parent)
+        machine.run("docker", "import", "-", "app", input=built_from_busybox())
 
 
 def form_five_nodes(machines: Machines, laptop: Laptop, *settings: str) -> None:

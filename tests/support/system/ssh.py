@@ -96,6 +96,8 @@ class Laptop:
         wrapper.chmod(0o755)
         self.environment = {"PATH": f"{wrapper.parent}:{os.environ['PATH']}", "HOME": str(self.folder)}
         self.environment["PYSWARM_SSH_PERSIST"] = "0"  # otherwise, logins would outlive their test
+        # All laptops share the downloads for a node's archive.
+        self.environment["XDG_CACHE_HOME"] = os.environ.get("XDG_CACHE_HOME") or str(Path.home() / ".cache")
 
     def configure(self, name: str, *settings: str) -> None:
         """Add lines of ssh_config for a host. They take precedence over earlier ones."""

@@ -21,7 +21,7 @@ from tests.support.checkout import copy_checkout
 from tests.support.lab.cluster import CONFIG
 from tests.support.lab.encryption import Capture
 from tests.support.lab.images import build_images, import_flags
-from tests.support.system.debian_13 import debian_13_system
+from tests.support.system.debian_13 import debian_system
 from tests.support.system.debian_machine import RECIPE, SERVE, build_package
 from tests.support.system.libvirt import BRIDGE, Libvirt, run_libvirt
 from tests.support.system.ssh import Laptop, new_key
@@ -149,7 +149,7 @@ class VirtualMachines:
 
     def _install_system(self, root: Path) -> None:
         root.mkdir()
-        _run("tar", "-C", root, "-xf", debian_13_system(_PACKAGES, RECIPE / "setup"))
+        _run("tar", "-C", root, "-xf", debian_system(_PACKAGES, RECIPE / "setup"))
         for name, text in (_FILES | {"root/.ssh/authorized_keys": self.laptop.public_key}).items():
             (root / name).parent.mkdir(exist_ok=True)
             (root / name).write_text(text)

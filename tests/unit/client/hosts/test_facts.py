@@ -7,8 +7,8 @@ from core.errors import FailedPrecondition
 from pyswarm.client.hosts.facts import SURVEY, Facts, parse_facts, system_packages
 
 
-def debian(*has: str, python: tuple[int, ...] = (3, 11)) -> Facts:
-    return Facts("Linux", python, frozenset({"apt-get", "systemd", *has}))
+def debian(*has: str, processor: str = "x86_64") -> Facts:
+    return Facts("Linux", processor, frozenset({"apt-get", "systemd", *has}))
 
 
 def test_survey_finds_programs_on_the_path(tmp_path):
@@ -21,13 +21,13 @@ def test_survey_finds_programs_on_the_path(tmp_path):
 
 
 def test_other_output_of_the_shell_is_ignored():
-    output = "Welcome!\r\nload=3\n\nsystem=Linux\npython=Python 3.13.0rc1\nhas=dockerd\nhas=state\n"
-    assert parse_facts(output) == Facts("Linux", (3, 13), frozenset({"dockerd", "state"}))
-    assert parse_facts("") == Facts("", (), frozenset())
+    output = "Welcome!\r\nload=3\n\nsystem=Linux\nprocessor=x86_64\nhas=dockerd\nhas=state\n"
+    assert parse_facts(output) == Facts("Linux", "x86_64", frozenset({"dockerd", "state"}))
+    assert parse_facts("") == Facts("", "", frozenset())
 
 
 def test_complete_host_needs_nothing_even_without_apt_and_systemd():
-    assert system_packages(Facts("Linux", (3, 9), frozenset({"dockerd", "pyswarm"})), has_package=False) == []
+    assert system_packages(Facts("Linux", "riscv64", frozenset({"dockerd", "pyswarm"})), has_package=False) == []
 
 
 def test_existing_engine_is_kept():
@@ -39,19 +39,17 @@ def test_snap_does_not_matter_to_a_native_host():
     assert "podman" in system_packages(debian("snap"), False, "native")
 
 
-def test_only_an_installation_without_the_package_needs_venv():
-    assert "python3-venv" in system_packages(debian(python=()), has_package=False)
-    assert "python3-venv" not in system_packages(debian(), has_package=True)
+def test_host_without_apt_gets_only_pyswarm():
+    assert system_packages(Facts("Linux", "aarch64", frozenset({"systemd"})), has_package=False) == []
 
 
 @pytest.mark.parametrize(
     ("facts", "reason"),
     [
-        (Facts("Darwin", (3, 13), frozenset()), "a node needs Linux, but this host runs Darwin"),
+        (Facts("Darwin", "x86_64", frozenset()), "a node needs Linux, but this host runs Darwin"),
         (debian("snap"), "Docker is installed as a snap.*snap remove docker"),
-        (debian(python=(3, 10)), "has Python 3.10, but pyswarm needs 3.11"),
-        (Facts("Linux", (3, 13), frozenset({"systemd", "dockerd"})), "needs apt-get.*by hand"),
-        (Facts("Linux", (3, 13), frozenset({"apt-get"})), "needs systemd.*by hand"),
+        (debian(processor="armv7l"), "is for amd64 and arm64, but this host has armv7l.*by hand"),
+        (Facts("Linux", "x86_64", frozenset({"apt-get"})), "needs systemd.*by hand"),
     ],
 )
 def test_unsuitable_host_is_refused(facts, reason):

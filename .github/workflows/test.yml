@@ -4,28 +4,20 @@ on:
   push: {branches: [main]}
 permissions: {contents: read}
 concurrency: {group: "test-${{ github.ref }}", cancel-in-progress: true}
+# The runner's Python is older, so scripts/setup installs the Python 3.15 that nodes run.
 jobs:
   quick:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
-    strategy:
-      fail-fast: false
-      matrix: {python: ["3.11", "3.12", "3.13", "3.14", "3.15"]}
     steps:
       - uses: actions/checkout@v5
-      - uses: actions/setup-python@v6
-        with: {python-version: "${{ matrix.python }}"}
       - run: scripts/test --quick
-        env: {PYTHON: "python${{ matrix.python }}"}
   main:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v5
-      - uses: actions/setup-python@v6
-        id: python
-        with: {python-version-file: .python-version}
-      - run: sudo CI=1 PYTHON="${{ steps.python.outputs.python-path }}" scripts/test
+      - run: sudo CI=1 scripts/test
   merge:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
@@ -34,11 +26,8 @@ jobs:
       matrix: {shard: [1, 2, 3]}
     steps:
       - uses: actions/checkout@v5
-      - uses: actions/setup-python@v6
-        id: python
-        with: {python-version-file: .python-version}
       # Without CI, because Ubuntu has no packages of Chromium and Vagrant, whose tests are skipped.
-      - run: sudo PYTHON="${{ steps.python.outputs.python-path }}" scripts/test --merge --shard ${{ matrix.shard }}/3
+      - run: sudo scripts/test --merge --shard ${{ matrix.shard }}/3
   site:
     runs-on: ubuntu-24.04
     timeout-minutes: 10

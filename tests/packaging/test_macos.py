@@ -42,9 +42,9 @@ for package in ("pyswarm.cli", "pyswarm.client", "pyswarm.common", "pyswarm.dash
 _FOR_LINUX = ("pyswarm.cli.cluster.raft_entries", "pyswarm.cli.machine.dev")
 
 
-def resolve(platform: str, python: str) -> set[str]:
+def resolve(platform: str) -> set[str]:
     """Return the libraries that pyswarm gets on `platform`. Fail unless each has a wheel of its locked version."""
-    flags = ("--python-platform", platform, "--python-version", python, "--only-binary", ":all:")
+    flags = ("--python-platform", platform, "--only-binary", ":all:")
     command = [sys.executable, "-m", "uv", "--no-config", "pip", "compile", *flags, "-c", "requirements.lock"]
     environment = os.environ | {"UV_SYSTEM_CERTS": "1"}
     done = subprocess.run([*command, "pyproject.toml"], cwd=ROOT, env=environment, capture_output=True, text=True)
@@ -55,7 +55,7 @@ def resolve(platform: str, python: str) -> set[str]:
 @pytest.fixture(scope="module")
 def on_macos(tmp_path_factory):
     """Return a function that runs Python code with only the libraries and system calls that macOS has."""
-    kept = resolve("aarch64-apple-darwin", "3.11") | {"pyswarm-orchestrator"}
+    kept = resolve("aarch64-apple-darwin") | {"pyswarm-orchestrator"}
     missing = [
         module
         for module, owners in packages_distributions().items()
@@ -72,9 +72,8 @@ def on_macos(tmp_path_factory):
 
 
 @pytest.mark.parametrize("platform", ["aarch64-apple-darwin", "x86_64-apple-darwin"])
-@pytest.mark.parametrize("python", ["3.11", "3.15"])
-def test_all_libraries_have_wheels(platform, python):
-    assert {"aiohttp", "click", "pyyaml"} <= resolve(platform, python)
+def test_all_libraries_have_wheels(platform):
+    assert {"aiohttp", "click", "pyyaml"} <= resolve(platform)
 
 
 def test_all_modules_of_the_client_can_be_imported(on_macos):

@@ -74,7 +74,7 @@ async def new_tasks(manager: Manager, service: Service, changes: int) -> dict[st
     }
 
 
-async def idle_cluster(manager: Manager) -> "Used":
+async def idle_cluster(manager: Manager) -> Used:
     """Wait until the agents have received everything. Return what the idle leader uses."""
     while True:
         begin = used()
@@ -91,7 +91,7 @@ class Used(NamedTuple):
     sent: int
     """Bytes."""
 
-    def __sub__(self, earlier: "Used") -> "Used":
+    def __sub__(self, earlier: Used) -> Used:
         return Used(*(after - before for after, before in zip(self, earlier, strict=True)))
 
 

@@ -97,7 +97,7 @@ class Site:
             while not client.stopped.wait(pause):
                 try:
                     body = client.get()
-                except (OSError, HTTPException):
+                except OSError, HTTPException:
                     body = ""
                 responses.append(Response(time.monotonic(), body))
 

@@ -10,11 +10,9 @@ import subprocess
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime
-from typing import Any, TypeVar
+from typing import Any
 
 from pyswarm.tools.dev.host import OTHER_ENGINE
-
-T = TypeVar("T")
 
 
 def report_progress(line: str) -> None:
@@ -49,7 +47,7 @@ def figures_in_turns(ways: Mapping[str, Callable[[], Mapping[str, float]]], roun
     return {figure: _compare(found, unit) for figure, found in by_figure.items()}
 
 
-def _take_turns(ways: Mapping[str, Callable[[], T]], rounds: int) -> dict[str, list[T]]:
+def _take_turns[T](ways: Mapping[str, Callable[[], T]], rounds: int) -> dict[str, list[T]]:
     found: dict[str, list[T]] = {name: [] for name in ways}
     for number in range(rounds):
         for name in ways if number % 2 else reversed(list(ways)):

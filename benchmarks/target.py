@@ -140,7 +140,7 @@ class Target(ABC):
             try:
                 if value := condition():
                     return value
-            except (PyswarmError, OSError):
+            except PyswarmError, OSError:
                 pass
             if time.monotonic() > end:
                 raise TimeoutError(f"{self.name} did not reach the expected state within {TIMEOUT:g} s")

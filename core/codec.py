@@ -12,7 +12,7 @@ import types
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from enum import IntEnum
 from functools import cache
-from typing import Any, TypeVar, Union, get_args, get_origin, get_type_hints
+from typing import Any, Union, get_args, get_origin, get_type_hints
 
 from google.protobuf.message import DecodeError, Message
 
@@ -21,7 +21,6 @@ from core.model import Task, TaskSpec
 from proto import dispatcher_pb2
 from proto import model_pb2 as pb
 
-T = TypeVar("T")
 SpecKey = tuple[str, int]
 """(service id, spec version) of a shared task spec."""
 
@@ -45,7 +44,7 @@ def contents(value: object, leave_out: str = "") -> dict[str, Any]:
     return found
 
 
-def decode(kind: type[T], message: Any, **shared: Any) -> T:
+def decode[T](kind: type[T], message: Any, **shared: Any) -> T:
     """Return the dataclass of type `kind` with the fields of `message`.
 
     `shared` has the values of the fields that are not part of the message. Raises InvalidArgument for an unknown enum
@@ -65,7 +64,7 @@ def dump(value: object) -> bytes:
     return data
 
 
-def load(kind: type[T], data: bytes) -> T:
+def load[T](kind: type[T], data: bytes) -> T:
     """Return the value that `dump` serialized. Raises InvalidArgument for malformed data."""
     loadable: Any = kind
     return decode(kind, parse(_message_type(loadable), data))

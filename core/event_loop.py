@@ -11,7 +11,7 @@ from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from functools import partial
 from operator import attrgetter
-from typing import Any, TypeVar
+from typing import Any
 
 import grpc
 import uvloop
@@ -19,7 +19,6 @@ import uvloop
 from core.logs import logger
 
 log = logger("core.event_loop")
-T = TypeVar("T")
 
 _GRPC_HANDLER = "PollerCompletionQueue._handle_events"
 _MOST_BYTES = 4096
@@ -34,7 +33,7 @@ class EventLoop(uvloop.Loop):
         super().add_reader(fd, callback, *args)
 
 
-def run_on_event_loop(main: Coroutine[Any, Any, T]) -> T:
+def run_on_event_loop[T](main: Coroutine[Any, Any, T]) -> T:
     """Run `main` on a new EventLoop, and return its result."""
     if not _has_grpc_handler():
         log.warning(

@@ -5,7 +5,6 @@ An empty address means all addresses. As in Docker, `0.0.0.0` means all IPv4 add
 
 from collections.abc import Hashable, Iterator
 from ipaddress import IPv6Address, ip_address
-from typing import Generic, TypeVar
 
 from core.errors import InvalidArgument
 
@@ -13,7 +12,6 @@ ANY_IPV4, ANY_IPV6 = "0.0.0.0", "::"  # noqa: S104
 LOOPBACK = "127.0.0.1"
 _BROADCAST = "255.255.255.255"
 
-T = TypeVar("T")
 _Binding = tuple[Hashable, int, str]
 """A protocol, a published port and a host address."""
 
@@ -69,7 +67,7 @@ def with_address(address: str, port: int | str, wildcard: str = "") -> str:
     return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
 
 
-class PortHolders(Generic[T]):
+class PortHolders[T]:
     """Finds the holders of a published port. Ports conflict only if their host addresses overlap."""
 
     __slots__ = ("_held",)

@@ -92,7 +92,7 @@ def _log_uncaught_exceptions() -> None:
         if failure.exc_value is not None:
             python.critical("uncaught exception in a thread", exc_info=failure.exc_value)
 
-    def in_destructor(ignored: "sys.UnraisableHookArgs") -> None:
+    def in_destructor(ignored: sys.UnraisableHookArgs) -> None:
         python.error(ignored.err_msg or "exception ignored", exc_info=ignored.exc_value)
 
     sys.excepthook = in_main

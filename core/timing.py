@@ -42,7 +42,7 @@ class Timeouts(NamedTuple):
     period: float = 2.0
     """The heartbeat period for which the ping times were chosen, or the shortest ping time if that is longer."""
 
-    def are_too_slow_for(self, wanted: "Timeouts") -> bool:
+    def are_too_slow_for(self, wanted: Timeouts) -> bool:
         """Return whether the period has been lowered so far that a new leader would not wait for these pings."""
         return self.period > _PERIOD_TOLERANCE * wanted.period
 

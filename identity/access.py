@@ -5,7 +5,7 @@ import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager
 from functools import lru_cache
-from typing import Any, TypeAlias
+from typing import Any
 
 import grpc
 from google.protobuf import descriptor_pool
@@ -19,8 +19,8 @@ from identity.model import NodeIdentity
 from proto import access_pb2
 from proto.access_pb2 import Access
 
-Context: TypeAlias = "grpc.aio.ServicerContext[Any, Any]"
-Handler: TypeAlias = "grpc.RpcMethodHandler[Any, Any]"
+type Context = grpc.aio.ServicerContext[Any, Any]
+type Handler = grpc.RpcMethodHandler[Any, Any]
 _FIRST_ANSWER = 5.0
 """Seconds in which a cancelled stream can finish writing its first response."""
 
@@ -79,9 +79,9 @@ class AccessInterceptor(grpc.aio.ServerInterceptor):
 
     async def intercept_service(
         self,
-        continuation: "Callable[[grpc.HandlerCallDetails], Awaitable[Handler | None]]",
+        continuation: Callable[[grpc.HandlerCallDetails], Awaitable[Handler | None]],
         handler_call_details: grpc.HandlerCallDetails,
-    ) -> "Handler | None":
+    ) -> Handler | None:
         handler = await continuation(handler_call_details)
         if handler is None:
             return None

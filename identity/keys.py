@@ -1,7 +1,5 @@
 """Certificate requests, and the private keys of nodes and root certificates."""
 
-from typing import TypeAlias
-
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes
@@ -10,7 +8,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from core.errors import InvalidArgument
 
-SigningKey: TypeAlias = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
+type SigningKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 
 _MIN_RSA = 2048
 _MAX_RSA = 8192
@@ -79,7 +77,7 @@ def load_signing_key(pem: bytes) -> SigningKey:
 def _read(pem: bytes) -> object:
     try:
         return load_pem_private_key(pem, password=None)
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         raise InvalidArgument("the private key cannot be read: give it as unencrypted PEM") from None
 
 
@@ -97,6 +95,6 @@ def requested_key(csr_pem: bytes) -> ec.EllipticCurvePublicKey:
             if request.is_signature_valid:
                 return key
             raise InvalidArgument("the certificate request is not signed with its own key")
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         raise InvalidArgument("the certificate request is malformed") from None
     raise InvalidArgument("the certificate request is not for a key on the curve P-256")

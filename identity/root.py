@@ -8,7 +8,6 @@ node whose clock is behind accepts nobody. The time of signing is in the extensi
 import hashlib
 from datetime import UTC, datetime
 from ipaddress import ip_address
-from typing import TypeVar
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
@@ -31,8 +30,6 @@ _NO_START = 0
 _NO_END = int(datetime(9999, 12, 31, tzinfo=UTC).timestamp()) * SECOND
 EARLIEST_TIME = int(datetime(2025, 1, 1, tzinfo=UTC).timestamp()) * SECOND
 """A clock that shows an earlier time is wrong, as on a machine that starts in 1970 without a clock battery."""
-
-E = TypeVar("E", bound=x509.ExtensionType)
 
 
 def root_validity(now: int) -> tuple[int, int]:
@@ -178,7 +175,7 @@ def _issuers_key_id(root: x509.Certificate) -> x509.AuthorityKeyIdentifier:
     return x509.AuthorityKeyIdentifier.from_issuer_public_key(root.public_key())  # type: ignore[arg-type]
 
 
-def _extension(certificate: x509.Certificate, kind: type[E]) -> E | None:
+def _extension[E: x509.ExtensionType](certificate: x509.Certificate, kind: type[E]) -> E | None:
     try:
         return certificate.extensions.get_extension_for_class(kind).value
     except x509.ExtensionNotFound:

@@ -25,7 +25,7 @@ def parse_unlock_key(text: str) -> bytes:
     if encoded.startswith(_PREFIX):
         try:
             key = base64.b64decode(encoded.removeprefix(_PREFIX) + "=", validate=True)
-        except (binascii.Error, ValueError):
+        except binascii.Error, ValueError:
             key = b""
         if len(key) == SIZE:
             return key

@@ -39,7 +39,7 @@ class Channel:
         self.closed = asyncio.ensure_future(self._receive())
 
     @classmethod
-    async def connect(cls, path: Path, on_event: Callable[[Message], None], timeout_factor: int = 1) -> "Channel":
+    async def connect(cls, path: Path, on_event: Callable[[Message], None], timeout_factor: int = 1) -> Channel:
         """Connect to the relay that listens on `path`. Raises OSError if there is none.
 
         `timeout_factor` multiplies CALL_LIMIT.
@@ -76,7 +76,7 @@ class Channel:
             while True:
                 head = await self._reader.readexactly(LENGTH_SIZE)
                 self._dispatch(unpack(await self._reader.readexactly(body_length(head))))
-        except (asyncio.IncompleteReadError, OSError, InvalidArgument):
+        except asyncio.IncompleteReadError, OSError, InvalidArgument:
             return
         except Exception:
             log.exception("the connection to the relay failed")

@@ -269,7 +269,7 @@ class RelayPorts:
         """Adopt or start a relay, and configure it. Raises PyswarmError, OSError, _Outdated."""
         try:
             channel = await Channel.connect(self._path, self._on_event, self._credentials.timeout_factor)
-        except (FileNotFoundError, ConnectionRefusedError):
+        except FileNotFoundError, ConnectionRefusedError:
             channel = await self._start_relay([])
         else:
             if not await self._can_adopt(channel):

@@ -69,7 +69,7 @@ def unpack(body: bytes) -> Message:
     """Return the message in `body`. Raises InvalidArgument unless it is a JSON object."""
     try:
         message = json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise InvalidArgument("the control message is not JSON") from None
     if not isinstance(message, dict):
         raise InvalidArgument("the control message is not a JSON object")

@@ -87,7 +87,7 @@ class Timing:
                 "election_min must exceed 3 heartbeats, and election_max must not exceed check_quorum"
             )
 
-    def with_longer_timeouts(self, factor: int) -> "Timing":
+    def with_longer_timeouts(self, factor: int) -> Timing:
         """Return the timing for a slow network. Members with different factors can form a cluster.
 
         The heartbeat and the lease stay the same. With a shorter lease than the leader's, a member could elect a new
@@ -102,7 +102,7 @@ class Timing:
             hand_over=factor * self.hand_over,
         )
 
-    def for_long_pauses(self, factor: int) -> "Timing":
+    def for_long_pauses(self, factor: int) -> Timing:
         """Return the timing for members whose event loops pause for a long time.
 
         The replacement of a crashed leader takes no longer, because its connections break.

@@ -36,7 +36,7 @@ def check_log(folder: Path) -> None:
 def _format_of_log(folder: Path) -> int:
     try:
         return int((folder / _FILE).read_bytes())
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         return 0
 
 

@@ -44,7 +44,7 @@ class Configuration:
     def quorum(self) -> int:
         return len(self.voters) // 2 + 1
 
-    def after(self, change: Change) -> "Configuration":
+    def after(self, change: Change) -> Configuration:
         peers = dict(self.peers)
         removed = self.removed
         if change.remove:

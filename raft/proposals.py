@@ -21,7 +21,7 @@ _MAY_BE_MADE_LATER = "The change may still be made: check before you repeat it"
 
 @dataclass(slots=True)
 class _Waiter:
-    future: "asyncio.Future[int]"
+    future: asyncio.Future[int]
     index: int = 0
     """The index of the proposal's log entry; 0 before the entry is written."""
 
@@ -32,7 +32,7 @@ class Waiters:
     def __init__(self) -> None:
         self._waiting: dict[bytes, _Waiter] = {}
 
-    def add(self, request_id: bytes) -> "tuple[asyncio.Future[int], bool]":
+    def add(self, request_id: bytes) -> tuple[asyncio.Future[int], bool]:
         """Return the future that receives the proposal's index, and whether the request is new."""
         held = self._waiting.get(request_id)
         if held is not None:
@@ -69,7 +69,7 @@ class Waiters:
         for request_id in list(self._waiting):
             self.fail(request_id, error())
 
-    def _forget(self, request_id: bytes, done: "asyncio.Future[int]") -> None:
+    def _forget(self, request_id: bytes, done: asyncio.Future[int]) -> None:
         if not done.cancelled():
             done.exception()  # prevents a warning of asyncio if all callers were cancelled
         waiter = self._waiting.get(request_id)

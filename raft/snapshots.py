@@ -142,6 +142,6 @@ class Snapshots:
             self._transfer = None
 
 
-def _resolve(response: "asyncio.Future[pb.RaftSnapshotInstalled]", installed: pb.RaftSnapshotInstalled) -> None:
+def _resolve(response: asyncio.Future[pb.RaftSnapshotInstalled], installed: pb.RaftSnapshotInstalled) -> None:
     if not response.done():
         response.set_result(installed)

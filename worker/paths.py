@@ -96,7 +96,7 @@ class PathWatch:
         missing = self._mount_points.check(order.path)
         return _failed(order, str(missing)) if missing else check_path(order)
 
-    def _result(self, order: PathOrder, check: "asyncio.Future[PathState]") -> PathState:
+    def _result(self, order: PathOrder, check: asyncio.Future[PathState]) -> PathState:
         state = check.result() if check.done() else _failed(order, f"gets no response from {order.path}")
         return _keep_content(self._states.get(order.path_id), state)
 
@@ -226,7 +226,7 @@ def check_path(order: PathOrder) -> PathState:
         found = path.stat()
         kind = PathKind.EMPTY if _is_empty(path, found) else PathKind.CONTENT
         is_network, device = is_on_network(path), _device(found)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return PathState(order.path_id, order.since)
     except (OSError, ValueError) as error:
         return _failed(order, f"cannot read {path}: {getattr(error, 'strerror', error)}")

@@ -4,13 +4,9 @@ import asyncio
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import TypeVar, TypeVarTuple
-
-T = TypeVar("T")
-Arguments = TypeVarTuple("Arguments")
 
 
-def in_own_thread(function: Callable[[*Arguments], T], *arguments: *Arguments) -> "asyncio.Future[T]":
+def in_own_thread[*Arguments, T](function: Callable[[*Arguments], T], *arguments: *Arguments) -> asyncio.Future[T]:
     """Start a call in a thread of its own, so that a blocked call delays neither others nor the daemon's end."""
     future: Future[T] = Future()
     future.set_running_or_notify_cancel()

@@ -94,7 +94,7 @@ def cluster_reference(name: str, digest: str) -> str:
     return f"{CLUSTER_REGISTRY}/{name}@{digest}"
 
 
-def reference_of(spec: "ImageSpec") -> str:
+def reference_of(spec: ImageSpec) -> str:
     return cluster_reference(spec.name, spec.digest)
 
 
@@ -113,7 +113,7 @@ def engine_name(image: str) -> str:
     return f"{CLUSTER_REGISTRY}/{name}:sha-{digest.removeprefix('sha256:')[:12]}"
 
 
-def images_of(spec: "TaskSpec") -> list[str]:
+def images_of(spec: TaskSpec) -> list[str]:
     """Return the references of the cluster's images that a task uses, without tags."""
     used = [spec.container.image, *(mount.files for mount in spec.container.mounts if mount.files)]
     return [without_tag(image) for image in used if is_cluster_image(image)]

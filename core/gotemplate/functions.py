@@ -23,7 +23,7 @@ def call(functions: Functions, name: str, arguments: list[Value], budget: Budget
         result = functions[name](*arguments)
         if isinstance(result, Iterator):
             return "".join(budget.charged(result))
-    except (TypeError, AttributeError, ValueError, LookupError, ArithmeticError):
+    except TypeError, AttributeError, ValueError, LookupError, ArithmeticError:
         raise TemplateError(f"error calling {name}: invalid arguments ({', '.join(map(kind, arguments))})") from None
     budget.spend(_size(result))
     return result

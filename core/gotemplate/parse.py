@@ -22,7 +22,7 @@ class Scope:
     budget: Budget
     variables: dict[str, Value] = field(default_factory=dict)
 
-    def inner(self, dot: Value, **variables: Value) -> "Scope":
+    def inner(self, dot: Value, **variables: Value) -> Scope:
         self.budget.spend(len(self.variables))
         return Scope(dot, self.lookup, self.budget, {**self.variables, **variables})
 

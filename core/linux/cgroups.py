@@ -59,7 +59,7 @@ class Cgroup:
         return Freezer(self.folder("freezer") / name, thawed, frozen)
 
     @property
-    def parent(self) -> "Cgroup":
+    def parent(self) -> Cgroup:
         return Cgroup(self.path.rpartition("/")[0] or "/")
 
     def limit_pids(self) -> None:

@@ -6,9 +6,7 @@ from dataclasses import dataclass, replace
 from functools import cache
 from itertools import accumulate, chain, compress
 from operator import add
-from typing import NamedTuple, TypeVar
-
-T = TypeVar("T")
+from typing import NamedTuple
 
 BATCH_SIZE = 1 << 20
 """A batch that has reached this size in bytes gets no more lines."""
@@ -73,7 +71,7 @@ class LogBlock:
     texts: Sequence[bytes] = ()
 
     @classmethod
-    def of(cls, lines: Iterable[LogLine]) -> "LogBlock":
+    def of(cls, lines: Iterable[LogLine]) -> LogBlock:
         shared_source = cache(LogSource)
         sources, timestamps, texts = [], [], []
         for service_id, node_id, task_id, timestamp, stderr, data, details in lines:
@@ -83,7 +81,7 @@ class LogBlock:
         return cls(sources, timestamps, texts)
 
     @classmethod
-    def joined(cls, blocks: Iterable["LogBlock"]) -> "LogBlock":
+    def joined(cls, blocks: Iterable[LogBlock]) -> LogBlock:
         """Return the lines of all blocks, in the order of the blocks."""
         filled = list(filter(None, blocks))
         if len(filled) == 1:
@@ -106,10 +104,10 @@ class LogBlock:
         """The length of all texts in bytes."""
         return sum(map(len, self.texts))
 
-    def part(self, start: int, end: int | None = None) -> "LogBlock":
+    def part(self, start: int, end: int | None = None) -> LogBlock:
         return LogBlock(self.sources[start:end], self.timestamps[start:end], self.texts[start:end])
 
-    def where(self, wanted: Sequence[bool]) -> "LogBlock":
+    def where(self, wanted: Sequence[bool]) -> LogBlock:
         """Return the lines whose item in `wanted` is true."""
         if all(wanted):
             return self
@@ -119,7 +117,7 @@ class LogBlock:
             list(compress(self.texts, wanted)),
         )
 
-    def sorted_by(self, keys: list[int]) -> "LogBlock":
+    def sorted_by(self, keys: list[int]) -> LogBlock:
         """Return the lines in the order of their keys. Lines with equal keys keep their order."""
         if keys == sorted(keys):
             return self
@@ -130,12 +128,12 @@ class LogBlock:
             [self.texts[index] for index in order],
         )
 
-    def for_sources(self, convert: Callable[[LogSource], T]) -> list[T]:
+    def for_sources[T](self, convert: Callable[[LogSource], T]) -> list[T]:
         """Return a value for each line. `convert` is called only once for each source."""
         values = {source: convert(source) for source in set(self.sources)}
         return list(map(values.__getitem__, self.sources))
 
-    def with_ids(self, service_id: str, node_id: str, task_id: str) -> "LogBlock":
+    def with_ids(self, service_id: str, node_id: str, task_id: str) -> LogBlock:
         sources = self.for_sources(lambda old: LogSource(service_id, node_id, task_id, old.stderr, old.details))
         return replace(self, sources=sources)
 
@@ -167,7 +165,7 @@ def matching(block: LogBlock, texts: Sequence[str]) -> LogBlock:
 def in_batches(block: LogBlock) -> Iterator[LogBlock]:
     """Split `block` into parts that each fit into one message between nodes. No part is empty."""
     overheads = block.for_sources(lambda source: len(source.details) + _LINE_OVERHEAD)
-    offsets = list(accumulate(map(add, map(len, block.texts), overheads), initial=0))
+    offsets = list(accumulate(map(add, map(len, block.texts), overheads, strict=False), initial=0))
     start = 0
     while start < len(block):
         end = bisect_left(offsets, offsets[start] + BATCH_SIZE)

@@ -3,7 +3,6 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from posixpath import join, normpath
-from typing import TypeVar
 
 from core.model.container import ConfigReference, ContainerSpec, SecretReference
 from core.model.meta import Meta
@@ -40,7 +39,6 @@ SecretOrConfig = Secret | Config
 SecretOrConfigKind = type[Secret] | type[Config]
 SecretOrConfigSpec = SecretSpec | ConfigSpec
 Reference = SecretReference | ConfigReference
-R = TypeVar("R", SecretReference, ConfigReference)
 SecretOrConfigKey = tuple[SecretOrConfigKind, str]
 """The kind and the id of a secret or config."""
 
@@ -66,7 +64,7 @@ def with_labels(item: SecretOrConfig, labels: Mapping[str, str]) -> SecretOrConf
     return replace(item, spec=replace(item.spec, labels=labels))
 
 
-def referring_to(reference: R, item_id: str) -> R:
+def referring_to[R: (SecretReference, ConfigReference)](reference: R, item_id: str) -> R:
     if isinstance(reference, SecretReference):
         return replace(reference, secret_id=item_id)
     return replace(reference, config_id=item_id)

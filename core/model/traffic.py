@@ -23,13 +23,13 @@ class RouteCounts:
     def mostly_fail(self) -> bool:
         return 2 * self.server_errors > self.requests
 
-    def __add__(self, other: "RouteCounts") -> "RouteCounts":
+    def __add__(self, other: RouteCounts) -> RouteCounts:
         return self._combined(other, 1)
 
-    def __sub__(self, other: "RouteCounts") -> "RouteCounts":
+    def __sub__(self, other: RouteCounts) -> RouteCounts:
         return self._combined(other, -1)
 
-    def _combined(self, other: "RouteCounts", sign: int) -> "RouteCounts":
+    def _combined(self, other: RouteCounts, sign: int) -> RouteCounts:
         return RouteCounts(
             self.requests + sign * other.requests,
             self.client_errors + sign * other.client_errors,

@@ -169,13 +169,13 @@ def kept_replicas(settings: Autoscale, requested: int | None, current: int | Non
     return settings.within_range(1 if kept is None else kept)
 
 
-def describe_load(load: "Load") -> str:
+def describe_load(load: Load) -> str:
     """Return a text such as `CPU 112 %, target 70 %` or `memory 512MiB, target 400MiB`."""
     value, target = (_amount(load, number) for number in (load.value, load.target))
     return f"{'CPU' if load.metric == Metric.CPU else load.metric} {value}, target {target}"
 
 
-def _amount(load: "Load", number: float) -> str:
+def _amount(load: Load, number: float) -> str:
     if load.reservation:
         return f"{round(100 * number / load.reservation, 0 if number >= load.reservation / 10 else 1):g} %"
     if load.metric == Metric.MEMORY:

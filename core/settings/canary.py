@@ -87,6 +87,6 @@ FAMILY: Family[Canary] = _CanaryFamily(
 valid_canary = FAMILY.valid
 
 
-def share_of(service: "Service") -> int:
+def share_of(service: Service) -> int:
     """Return the percentage of the routes' requests for the service's tasks that have `Task.is_on_trial`."""
     return service.trial.share if service.trial is not None else 0

@@ -73,7 +73,7 @@ class Cron:
             raise InvalidLabel(CRON, error.message) from None
 
     @property
-    def schedule(self) -> "Schedule":
+    def schedule(self) -> Schedule:
         return schedule_of(self.expression, self.timezone)
 
 
@@ -88,12 +88,12 @@ FAMILY = Family(
 valid_cron = FAMILY.valid
 
 
-def is_overdue(service: "Service", now: int) -> bool:
+def is_overdue(service: Service, now: int) -> bool:
     """Return whether the service is a cron job whose next time has passed without a decision of the leader."""
     return service.cron is not None and 0 < service.cron.next_at < now - OVERDUE
 
 
-def schedule_of(expression: str, timezone: str) -> "Schedule":
+def schedule_of(expression: str, timezone: str) -> Schedule:
     """Return the schedule of a cron expression in a time zone. Raise InvalidArgument."""
     # Most commands need neither cronsim nor zoneinfo.
     from core.settings.cron_times import parse_schedule, parse_zone

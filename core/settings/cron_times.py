@@ -146,6 +146,6 @@ def parse_schedule(text: str, zone: tzinfo) -> Schedule:
         field = str(error).removeprefix("Bad ").replace("-", " ")
         hint = "; it has six fields, so it begins with the seconds" if len(fields.split()) == 6 else ""
         raise InvalidArgument(f"{invalid}: correct the {field}, which is malformed or never occurs{hint}") from None
-    except (AssertionError, TypeError, ValueError):  # cronsim's reaction to some mixtures, such as `1#2/3`
+    except AssertionError, TypeError, ValueError:  # cronsim's reaction to some mixtures, such as `1#2/3`
         raise InvalidArgument(f"{invalid}: use numbers, names, lists, ranges and steps, such as 1,5-20/5") from None
     raise InvalidArgument(f"{invalid}: it never occurs; choose other days or hours")

@@ -1,7 +1,6 @@
 """The default values of a task's spec."""
 
 from dataclasses import replace
-from typing import TypeVar
 
 from core.model import (
     BindOptions,
@@ -23,8 +22,6 @@ from core.timing import RESTART_DELAY, STOP_GRACE_PERIOD
 
 _TMPFS_MODE = 0o1777
 
-T = TypeVar("T")
-
 
 def grace_period(spec: ContainerSpec) -> int:
     return STOP_GRACE_PERIOD if spec.stop_grace_period is None else spec.stop_grace_period
@@ -43,7 +40,7 @@ def without_defaults(spec: TaskSpec) -> TaskSpec:
     )
 
 
-def _none_if(value: T | None, default: T) -> T | None:
+def _none_if[T](value: T | None, default: T) -> T | None:
     return None if value == default else value
 
 

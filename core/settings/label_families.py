@@ -6,7 +6,7 @@ A family's table is a dataclass with one `setting` for each label. Flags, compos
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import field, fields
-from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from core.clock import SECOND
 from core.errors import InvalidArgument, ServiceRefused
@@ -17,9 +17,6 @@ if TYPE_CHECKING:  # commands start faster without the model
     from _typeshed import DataclassInstance
 
     from core.model import ServiceSpec
-
-T = TypeVar("T")
-D = TypeVar("D", bound="DataclassInstance")
 
 
 class InvalidLabel(InvalidArgument):
@@ -59,7 +56,7 @@ class Setting(NamedTuple):
         return self.label.removeprefix("pyswarm.").replace(".", "-").replace("_", "-")
 
 
-def setting(label: str, parse: Callable[[str], T], form: str, help: str, **details: Any) -> T:
+def setting[T](label: str, parse: Callable[[str], T], form: str, help: str, **details: Any) -> T:
     """Return the field of a dataclass for a label. The arguments are those of `Setting`."""
     row = Setting(label, parse, form, help, **details)
     default: Any = None if row.default is None else parse(row.default)
@@ -67,7 +64,7 @@ def setting(label: str, parse: Callable[[str], T], form: str, help: str, **detai
     return found
 
 
-class Family(Generic[D]):
+class Family[D: DataclassInstance]:
     """The labels of one feature. They begin with `prefix`, and `table` is the dataclass with their values."""
 
     def __init__(
@@ -110,7 +107,7 @@ class Family(Generic[D]):
                 return self.read(labels)
         return None
 
-    def checked(self, spec: "ServiceSpec") -> D | None:
+    def checked(self, spec: ServiceSpec) -> D | None:
         """Return the settings of a requested spec, if it has any. Raise ServiceRefused for wrong labels."""
         try:
             return self.read(spec.labels)

@@ -22,7 +22,7 @@ LEASE_SECONDS = 60
 """The leader removes a job that has not been updated for this time."""
 
 
-def is_one_off(task: "Task") -> bool:
+def is_one_off(task: Task) -> bool:
     return task.job_iteration is not None and ONE_OFF in task.spec.service_labels
 
 

@@ -1,7 +1,5 @@
 """The labels `pyswarm.ready*`, and the rules by which a task without a health check is ready for clients."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from itertools import pairwise
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from core.clock import SECOND, SETTLING_TIME
 from core.model import BackupSnapshot
@@ -21,7 +21,6 @@ _PERIOD_FORMATS = {"hourly": "%Y-%j %H", "daily": "%Y-%j", "weekly": "%G-%V", "m
 
 Snapshots = Sequence[BackupSnapshot]
 """Always sorted, with the oldest first."""
-K = TypeVar("K")
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +38,7 @@ class Retention:
     """Whether a gap of more than two intervals may come from a clock that is ahead."""
 
     @classmethod
-    def of_volume(cls, tag: str, plan: BackupPlan, min_keep: str) -> "Retention":
+    def of_volume(cls, tag: str, plan: BackupPlan, min_keep: str) -> Retention:
         return cls(tag, plan.keep, parse_min_keep(min_keep), plan.mean_interval)
 
     def expired(self, snapshots: Snapshots, now: int) -> list[BackupSnapshot]:
@@ -103,7 +102,7 @@ def without_future(snapshots: Snapshots, now: int) -> Snapshots:
     return [item for item in snapshots if not is_ahead(item.at, now)] or snapshots
 
 
-def expired_together(histories: Mapping[K, History], now: int) -> dict[K, list[BackupSnapshot]]:
+def expired_together[K](histories: Mapping[K, History], now: int) -> dict[K, list[BackupSnapshot]]:
     """Return the snapshots to delete for each of the partners. A pause stays whole while any of them keeps it."""
     expired = {key: retention.expired(snapshots, now) for key, (retention, snapshots) in histories.items()}
     kept_pauses: set[int] = set()

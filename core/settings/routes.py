@@ -3,8 +3,6 @@
 They are labels, so that Docker's clients can set them too.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping

@@ -176,7 +176,7 @@ def is_cdi_name(device: str) -> bool:
     return not device.startswith("/")
 
 
-def host_devices(options: "RunOptions") -> list[Device]:
+def host_devices(options: RunOptions) -> list[Device]:
     """Return the devices that are paths on the node."""
     found = []
     for source, *rest in (text.split(":") for text in options.devices if not is_cdi_name(text)):
@@ -233,7 +233,7 @@ def device_of(feature: str) -> str:
     return feature.removeprefix(_DEVICE) if feature.startswith(_DEVICE) else ""
 
 
-def needed_features(options: "RunOptions") -> tuple[str, ...]:
+def needed_features(options: RunOptions) -> tuple[str, ...]:
     """Return the `NodeDescription.engine_features` that a node needs for these options."""
     requests = [parse_gpus(text) for text in options.gpus]
     names = list(filter(is_cdi_name, options.devices))

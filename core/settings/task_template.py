@@ -3,8 +3,6 @@
 As in Swarm, only the fields that `_Expansion` replaces can have templates.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any

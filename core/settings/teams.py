@@ -1,7 +1,5 @@
 """Roles, and the rule by which a team owns objects: their names begin with one of its stacks."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import replace

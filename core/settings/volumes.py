@@ -1,7 +1,5 @@
 """The settings of volumes, which users give as labels."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re
@@ -11,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import lru_cache, partial
 from itertools import islice, pairwise
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from core import model
 from core.clock import SECOND
@@ -55,8 +53,6 @@ _KEEP = re.compile(r"([0-9]{1,6})([hdwmy]?)")
 _PERIODS = {"": "last", "h": "hourly", "d": "daily", "w": "weekly", "m": "monthly", "y": "yearly"}
 _BACKUP_EXAMPLE = "write it like `offsite every=1h keep=24h,7d,4w`, `offsite cron=30 2 * * * timezone=UTC`, or `off`"
 _STANDBY_EXAMPLE = "write it like `5m` or `5m node=w2`, or `off`"
-
-E = TypeVar("E", bound=StrEnum)
 
 
 class Policy(StrEnum):
@@ -203,7 +199,7 @@ def options_digest(driver: str, options: Mapping[str, str]) -> str:
     return hashlib.sha256(json.dumps([driver, sorted(options.items())]).encode()).hexdigest()[:8]
 
 
-def _choice(kind: type[E], text: str) -> E:
+def _choice[E: StrEnum](kind: type[E], text: str) -> E:
     try:
         return kind(text.strip().lower())
     except ValueError:

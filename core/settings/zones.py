@@ -29,6 +29,6 @@ class ZoneSettings:
 FAMILY = Family("zones", PREFER_ZONE, ZoneSettings)
 
 
-def zone_of(node: "Node") -> str:
+def zone_of(node: Node) -> str:
     """Return the node's zone; empty if it has none."""
     return node.spec.labels.get(ZONE, "")

@@ -1,17 +1,14 @@
 """Batches small messages of an agent's session, because each message costs more time than its content."""
 
 from collections.abc import Iterable, Iterator
-from typing import TypeVar
 
 from proto.dispatcher_pb2 import AgentMessage, DispatcherMessage
-
-Message = TypeVar("Message", AgentMessage, DispatcherMessage)
 
 _LIMIT = 16 << 10
 """The largest total size of a batch in bytes. Larger messages are sent alone, because batching copies them."""
 
 
-def batch(messages: Iterable[Message]) -> Iterator[Message]:
+def batch[Message: (AgentMessage, DispatcherMessage)](messages: Iterable[Message]) -> Iterator[Message]:
     """Yield the messages in the same order. The first message of each batch carries the others in its field
     `following`.
 
@@ -29,7 +26,7 @@ def batch(messages: Iterable[Message]) -> Iterator[Message]:
         yield _joined(pending)
 
 
-def _joined(pending: list[Message]) -> Message:
+def _joined[Message: (AgentMessage, DispatcherMessage)](pending: list[Message]) -> Message:
     if len(pending) == 1:
         return pending[0]
     joined = type(pending[0])()
@@ -39,7 +36,7 @@ def _joined(pending: list[Message]) -> Message:
     return joined
 
 
-def unbatch(message: Message) -> Iterator[Message]:
+def unbatch[Message: (AgentMessage, DispatcherMessage)](message: Message) -> Iterator[Message]:
     """Yield `message`, then the messages that were batched with it."""
     yield message
     yield from message.following

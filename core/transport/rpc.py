@@ -39,7 +39,7 @@ _BY_CODE: dict[grpc.StatusCode, type[errors.PyswarmError]] = {
 }
 
 
-async def abort(context: "grpc.aio.ServicerContext[object, object]", error: errors.PyswarmError) -> NoReturn:
+async def abort(context: grpc.aio.ServicerContext[object, object], error: errors.PyswarmError) -> NoReturn:
     """End the call with the status and message of `error`."""
     metadata: tuple[tuple[str, str], ...] = ((ANSWER_KEY, error.code),)
     if isinstance(error, errors.NotLeader):

@@ -41,7 +41,7 @@ class Stream:
         async with self._sending:  # grpc.aio hangs if two asyncio tasks write at the same time
             try:
                 await self._call.write(frame)
-            except (grpc.RpcError, grpc.aio.BaseError, asyncio.InvalidStateError):
+            except grpc.RpcError, grpc.aio.BaseError, asyncio.InvalidStateError:
                 raise _lost() from None
 
     async def send_data(self, data: bytes) -> None:
@@ -87,7 +87,7 @@ class Stream:
             yield frame
 
 
-def _mark_as_seen(reading: "asyncio.Future[Any]") -> None:
+def _mark_as_seen(reading: asyncio.Future[Any]) -> None:
     """Prevent asyncio's warning about an error that nobody waits for any more."""
     if not reading.cancelled():
         reading.exception()

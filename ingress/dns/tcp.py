@@ -54,14 +54,14 @@ class TcpListener:
             return
         self._clients.add(_Client(self._loop, sock, source, self._respond, self._ended))
 
-    def _ended(self, client: "_Client") -> None:
+    def _ended(self, client: _Client) -> None:
         self._clients.discard(client)
         self._capacity.release(client.source)
 
 
 class _Client:
     def __init__(
-        self, loop: Loop, sock: socket.socket, source: str, respond: Respond, ended: Callable[["_Client"], None]
+        self, loop: Loop, sock: socket.socket, source: str, respond: Respond, ended: Callable[[_Client], None]
     ) -> None:
         self.source = source
         self._loop = loop

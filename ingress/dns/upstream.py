@@ -88,7 +88,7 @@ class _Lookup:
         self._timer: Timer | None = None
         upstream.loop.at_end_of_turn(self._ask_next)
 
-    def replied(self, attempt: "_Attempt", reply: bytes) -> None:
+    def replied(self, attempt: _Attempt, reply: bytes) -> None:
         self.upstream.prefer(attempt.server)
         if response_code(reply) in _UNHELPFUL:
             self._unhelpful = reply[2:]
@@ -96,14 +96,14 @@ class _Lookup:
         else:
             self._end(reply[2:])
 
-    def broken(self, attempt: "_Attempt") -> None:
+    def broken(self, attempt: _Attempt) -> None:
         """Handle a server that is not reachable."""
         if self._ended:
             return
         self.upstream.avoid(attempt.server)
         self._fail(attempt)
 
-    def _fail(self, attempt: "_Attempt") -> None:
+    def _fail(self, attempt: _Attempt) -> None:
         attempt.close()
         self._failed += 1
         if attempt is self._attempts[-1]:

@@ -58,7 +58,7 @@ def raise_file_limit() -> int:
     try:
         resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, wanted))
         files = wanted
-    except (ValueError, OSError):  # only root may go beyond the hard limit
+    except ValueError, OSError:  # only root may go beyond the hard limit
         _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
         files = min(hard, wanted)
         resource.setrlimit(resource.RLIMIT_NOFILE, (files, hard))

@@ -59,7 +59,7 @@ def _try(*command: str) -> str:
     """Return the command's output; empty if it fails or is not installed."""
     try:
         return _run(*command)
-    except (FailedPrecondition, FileNotFoundError):
+    except FailedPrecondition, FileNotFoundError:
         return ""
 
 

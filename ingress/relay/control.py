@@ -66,7 +66,7 @@ class ControlServer:
 
 
 class _Client:
-    def __init__(self, loop: Loop, sock: socket.socket, handle: Handler, ended: Callable[["_Client"], None]) -> None:
+    def __init__(self, loop: Loop, sock: socket.socket, handle: Handler, ended: Callable[[_Client], None]) -> None:
         self._loop = loop
         self._sock = sock
         self._handle = handle

@@ -7,7 +7,7 @@ Ended = Callable[[], None]
 
 
 class Leg(Protocol):
-    other: "Leg | None"
+    other: Leg | None
     """None before `join` and after the leg has ended."""
     on_ended: Ended | None
     """Called once, when the leg has ended."""

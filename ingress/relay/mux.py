@@ -71,7 +71,7 @@ class Mux:
         loop: Loop,
         budget: Budget,
         identify: Callable[[ssl.SSLObject], Peer],
-        ended: Callable[["Mux", str], None],
+        ended: Callable[[Mux, str], None],
         serve: Serve | None = None,
     ) -> None:
         """Call `attach` when the socket is connected.

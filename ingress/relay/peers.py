@@ -109,7 +109,7 @@ class _Peer:
         for link in tuple(self.connections):
             link.mux.retire()
 
-    def _ended(self, link: "_Link", reason: str) -> None:
+    def _ended(self, link: _Link, reason: str) -> None:
         self.connections.remove(link)
         if link.mux.has_received:
             self._backoff.reset()
@@ -129,7 +129,7 @@ class _Link:
         node_id: str,
         address: tuple[str, int],
         budget: Budget,
-        ended: Callable[["_Link", str], None],
+        ended: Callable[[_Link, str], None],
     ) -> None:
         self._loop = loop
         self._tls = tls

@@ -25,11 +25,11 @@ class Carrier(Protocol):
         """
         ...
 
-    def queue(self, stream: "Stream") -> None:
+    def queue(self, stream: Stream) -> None:
         """Call the stream's `take` when the TLS connection can send data."""
         ...
 
-    def forget(self, stream: "Stream") -> None: ...
+    def forget(self, stream: Stream) -> None: ...
 
 
 class Stream:

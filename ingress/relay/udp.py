@@ -59,7 +59,7 @@ class Flow:
         "used_at",
     )
 
-    def __init__(self, port: "UdpPort", client: Client) -> None:
+    def __init__(self, port: UdpPort, client: Client) -> None:
         self._port = port
         self._client = client
         self._tried: list[Choice] = []

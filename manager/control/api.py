@@ -5,7 +5,7 @@ the encoding (see manager.control.values). `Control` implements each call, and `
 """
 
 from collections.abc import AsyncGenerator, Mapping, Sequence
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 from core.model import (
     AddedImage,
@@ -41,9 +41,6 @@ from manager.diagnosis.counts import TaskCounts
 from manager.state.store import Kind, View
 from manager.streams.watch import Changes, Selector
 from manager.transactions.cluster import Rotations
-
-K = TypeVar("K", bound=StoreObject)
-
 
 NO_ROTATIONS = Rotations()
 
@@ -296,7 +293,7 @@ class LeaderApi(Protocol):
 
     def logs(
         self, service_refs: Sequence[str], task_refs: Sequence[str], options: LogOptions
-    ) -> AsyncGenerator[LogBlock, None]:
+    ) -> AsyncGenerator[LogBlock]:
         """Yield the log lines of services and tasks, in batches."""
         ...
 
@@ -346,7 +343,7 @@ class ControlApi(LeaderApi, Protocol):
     async def task_findings(self, ref: str) -> list[Finding]: ...
 
     @read
-    async def list_objects(self, kind: type[K], filters: Filters) -> list[K]:
+    async def list_objects[K: StoreObject](self, kind: type[K], filters: Filters) -> list[K]:
         """Return the stored objects that match, without confidential parts such as the data of secrets.
 
         Of secrets and configs, return only the newest versions. `list_nodes` and `list_services` add computed state.
@@ -354,7 +351,7 @@ class ControlApi(LeaderApi, Protocol):
         ...
 
     @read
-    async def get_object(self, kind: type[K], ref: str) -> K:
+    async def get_object[K: StoreObject](self, kind: type[K], ref: str) -> K:
         """Return a stored object without its confidential parts. `get_node` and `get_service` add computed state."""
         ...
 
@@ -394,6 +391,6 @@ class ControlApi(LeaderApi, Protocol):
         """
         ...
 
-    def watch(self, selectors: Sequence[Selector], after: int | None = None) -> AsyncGenerator[Changes, None]:
+    def watch(self, selectors: Sequence[Selector], after: int | None = None) -> AsyncGenerator[Changes]:
         """Yield the changes after the store's version `after`; by default, only new changes."""
         ...

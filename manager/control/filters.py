@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from core.errors import InvalidArgument, NotFound
 from core.ids import is_id
@@ -17,10 +17,7 @@ from manager.state.lookup import find_node, find_service
 from manager.state.store import STORED, View
 from manager.transactions import networks
 
-T = TypeVar("T")
-K = TypeVar("K", bound=StoreObject)
-D = TypeVar("D", Secret, Config)
-_Test = Callable[[T, Sequence[str]], bool]
+type _Test[T] = Callable[[T, Sequence[str]], bool]
 """Returns whether an object matches a filter's values."""
 
 _TRUE = ("1", "true")
@@ -28,7 +25,7 @@ _FALSE = ("0", "false")
 _RUNTIMES = ("", "container")
 
 
-class Selection(NamedTuple, Generic[T]):
+class Selection[T](NamedTuple):
     """The objects that may match. There may be many, so callers test them in several steps."""
 
     candidates: list[T]
@@ -36,7 +33,9 @@ class Selection(NamedTuple, Generic[T]):
     """None if all candidates match."""
 
 
-def filter_objects(view: View, kind: type[K], filters: Filters, own: Mapping[str, _Test[K]] = {}) -> Selection[K]:
+def filter_objects[K: StoreObject](
+    view: View, kind: type[K], filters: Filters, own: Mapping[str, _Test[K]] = {}
+) -> Selection[K]:
     """Apply the filters `id`, `name` and `label`. The tests in `own` add to them, or replace them."""
     stored = STORED[kind]
     tests: Mapping[str, _Test[K]] = {
@@ -105,7 +104,7 @@ def finding_filter(filters: Filters) -> Callable[[Finding], bool] | None:
     return _matcher(filters, tests)
 
 
-def secret_or_config_filter(kind: type[D]) -> Callable[[View, Filters], Selection[D]]:
+def secret_or_config_filter[D: (Secret, Config)](kind: type[D]) -> Callable[[View, Filters], Selection[D]]:
     """Return the function that selects secrets or configs, each in its newest version."""
 
     def select(view: View, filters: Filters) -> Selection[D]:
@@ -221,7 +220,7 @@ def _check_values(filters: Filters, key: str, known: Sequence[str]) -> None:
             raise InvalidArgument(f"invalid filter '{key}={value}'; valid values: {', '.join(known)}")
 
 
-def _candidates(view: View, kind: type[K], filters: Filters) -> list[K]:
+def _candidates[K: StoreObject](view: View, kind: type[K], filters: Filters) -> list[K]:
     """Return the objects whose ids are in the filter `id`.
 
     Return all objects if there is no such filter, or if it has short ids.
@@ -232,7 +231,7 @@ def _candidates(view: View, kind: type[K], filters: Filters) -> list[K]:
     return [item for item in found.values() if item is not None]
 
 
-def _matcher(filters: Filters, tests: Mapping[str, _Test[T]]) -> Callable[[T], bool] | None:
+def _matcher[T](filters: Filters, tests: Mapping[str, _Test[T]]) -> Callable[[T], bool] | None:
     """Return the function that tests whether an object matches all filters. Return None if all objects match."""
     unknown = [key for key in filters if key not in tests]
     if unknown:

@@ -11,7 +11,6 @@ import hashlib
 from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import replace
-from typing import TypeVar
 
 from core.errors import NotFound, PermissionDenied
 from core.model import (
@@ -47,7 +46,7 @@ from core.model.traffic import NO_REPORTS, RoutingStatus
 from core.settings.label_families import quoted
 from core.settings.teams import Access, owns, stack_of
 from manager.control.admin_calls import AdminCalls, AdminsOnly
-from manager.control.api import ControlApi, Filters, K, State
+from manager.control.api import ControlApi, Filters, State
 from manager.control.filters import services_named_by
 from manager.control.kinds import CONTROLLED, select
 from manager.diagnosis import Finding, ServiceStatus
@@ -62,10 +61,6 @@ from manager.teams import policy
 from manager.teams.rights import Rights
 from manager.teams.visible import Views, Visible
 from manager.transactions.cluster import read_cluster
-
-T = TypeVar("T", bound=StoreObject)
-Owned = TypeVar("Owned", bound=Service | Secret | Config | Network | Volume | Image)
-"""An object that belongs to a team by its name."""
 
 _CREATED_BY_TEAMS = (Secret, Config, Network)
 """Only admins may call `create_object` and `remove_object` for other kinds."""
@@ -132,12 +127,12 @@ class TeamControl(AdminCalls):
         _, now = await self._control.read_state()
         return State(self.visible.view, now)
 
-    async def list_objects(self, kind: type[K], filters: Filters) -> list[K]:
+    async def list_objects[K: StoreObject](self, kind: type[K], filters: Filters) -> list[K]:
         view, _ = await self.read_state()
         candidates, matches = select(view, kind, filters)
         return [_public(item) for item in filter(matches, candidates)]
 
-    async def get_object(self, kind: type[K], ref: str) -> K:
+    async def get_object[K: StoreObject](self, kind: type[K], ref: str) -> K:
         return _public(await self._find(lambda view: lookup(view, kind, ref)))
 
     async def get_cluster(self) -> Cluster:
@@ -222,7 +217,7 @@ class TeamControl(AdminCalls):
         found, version = await self._control.changes_since(selectors, since)
         return [changes for changes in map(self._own_changes, found) if changes.events], version
 
-    async def watch(self, selectors: Sequence[Selector], after: int | None = None) -> AsyncGenerator[Changes, None]:
+    async def watch(self, selectors: Sequence[Selector], after: int | None = None) -> AsyncGenerator[Changes]:
         async with aclosing(self._control.watch(selectors, after)) as stream:
             async for changes in stream:
                 own = self._own_changes(changes)
@@ -231,7 +226,7 @@ class TeamControl(AdminCalls):
 
     async def logs(
         self, service_refs: Sequence[str], task_refs: Sequence[str], options: LogOptions
-    ) -> AsyncGenerator[LogBlock, None]:
+    ) -> AsyncGenerator[LogBlock]:
         view, _ = await self.read_state()
         services = [find_service(view, ref) for ref in service_refs]
         tasks = [lookup(view, Task, ref) for ref in task_refs]
@@ -372,7 +367,7 @@ class TeamControl(AdminCalls):
         own_id = await self._changed_id(Image, image.id)
         await self._control.remove_image(own_id)
 
-    async def _find(self, find: Callable[[View], T]) -> T:
+    async def _find[T: StoreObject](self, find: Callable[[View], T]) -> T:
         """Return what `find` finds. Raise PermissionDenied instead of NotFound if a lower role shows the object."""
         try:
             return find((await self.read_state()).view)
@@ -386,7 +381,9 @@ class TeamControl(AdminCalls):
     async def _service_id(self, ref: str) -> str:
         return (await self._find(lambda view: find_service(view, ref))).id
 
-    async def _changed_id(self, kind: type[Owned], ref: str) -> str:
+    async def _changed_id[Owned: Service | Secret | Config | Network | Volume | Image](
+        self, kind: type[Owned], ref: str
+    ) -> str:
         """Return the id of an object that the user may change. Those that an admin shares are only visible."""
         item = await self._find(lambda view: lookup(view, kind, ref))
         self.require(item.spec.name)
@@ -415,7 +412,7 @@ class TeamControl(AdminCalls):
     def _is_deployer(self, item: StoreObject) -> bool:
         return self.visible.role_for(item) >= Access.DEPLOYER
 
-    def _shown(self, items: Iterable[T]) -> list[T]:
+    def _shown[T: StoreObject](self, items: Iterable[T]) -> list[T]:
         return list(filter(None, map(self.visible.shown, items)))
 
     def _own(self, findings: Iterable[Finding]) -> list[Finding]:
@@ -441,6 +438,6 @@ def own_findings(rights: Rights, findings: Iterable[Finding]) -> list[Finding]:
     ]
 
 
-def _public(item: T) -> T:
+def _public[T: StoreObject](item: T) -> T:
     public = CONTROLLED[type(item)].public
     return item if public is None else public(item)

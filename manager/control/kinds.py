@@ -5,7 +5,7 @@ CONTRIBUTING.md lists the steps for a new kind.
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from core.errors import InvalidArgument
 from core.model import (
@@ -55,8 +55,6 @@ from manager.transactions.cluster import without_keys
 from manager.validation import validate_network_spec, validate_secret_or_config_spec
 from manager.validation.checks import check_size
 
-T = TypeVar("T", bound=StoreObject)
-
 
 @dataclass(frozen=True)
 class Writes:
@@ -73,7 +71,7 @@ class Writes:
 
 
 @dataclass(frozen=True)
-class ControlKind(Generic[T]):
+class ControlKind[T: StoreObject]:
     kind: type[T]
     select: Callable[[View, Filters], Selection[T]] | None = None
     """Applies the list filters. None for the filters `id`, `name` and `label`."""
@@ -83,7 +81,7 @@ class ControlKind(Generic[T]):
     """None if only the cluster, or calls with further arguments, create and remove such objects."""
 
 
-def _checked_writes(
+def _checked_writes[T: StoreObject](
     kind: type[T],
     check_new: Callable[[View, Any], None],
     check_unused: Callable[[View, T], None] | None = None,
@@ -151,7 +149,7 @@ _ALL: tuple[ControlKind[Any], ...] = (
 CONTROLLED: Mapping[type[Any], ControlKind[Any]] = {item.kind: item for item in _ALL}
 
 
-def select(view: View, kind: type[T], wanted: Filters) -> Selection[T]:
+def select[T: StoreObject](view: View, kind: type[T], wanted: Filters) -> Selection[T]:
     """Raises InvalidArgument for an unknown filter."""
     own = CONTROLLED[kind].select
     return own(view, wanted) if own is not None else filters.filter_objects(view, kind, wanted)

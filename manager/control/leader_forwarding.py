@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing, suppress
 from functools import partialmethod
-from typing import Any, TypeVar
+from typing import Any
 
 import grpc
 
@@ -18,8 +18,6 @@ from manager.control.remote import RemoteControl
 from manager.control.retries import Retry, retry_of
 from manager.streams.watch import Changes, Selector
 from raft import Consensus, Leadership
-
-T = TypeVar("T")
 
 _QUORUM_CHECK = 0.1
 """Seconds between checks whether a quorum of managers can be reached."""
@@ -78,12 +76,12 @@ class RoutedControl(ControlApi):
         found = await self._retry(lambda: self._local.get_node(ref), Retry.READ)
         return (await self._with_leaders_status([found]))[0]
 
-    def watch(self, selectors: Sequence[Selector], after: int | None = None) -> AsyncGenerator[Changes, None]:
+    def watch(self, selectors: Sequence[Selector], after: int | None = None) -> AsyncGenerator[Changes]:
         return self._local.watch(selectors, after)
 
     async def logs(
         self, service_refs: Sequence[str], task_refs: Sequence[str], options: LogOptions
-    ) -> AsyncGenerator[LogBlock, None]:
+    ) -> AsyncGenerator[LogBlock]:
         """A broken stream is not retried, because lines would be repeated."""
 
         async def find_leader() -> LeaderApi | RemoteControl:
@@ -123,7 +121,7 @@ class RoutedControl(ControlApi):
         running: Awaitable[object] = getattr(self._local, method.__name__)(*args, **kwargs)
         return running
 
-    async def _retry(self, attempt: Callable[[], Awaitable[T]], retry: Retry) -> T:
+    async def _retry[T](self, attempt: Callable[[], Awaitable[T]], retry: Retry) -> T:
         """Repeat `attempt` after the errors in `retry`, until no time is left. An upgrade would take longer."""
         first_failure, may_be_done = 0.0, False
         while True:

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator, Sequence
 from contextlib import aclosing, contextmanager
-from typing import Any, Concatenate, ParamSpec, TypeVar
+from typing import Any, Concatenate
 
 import grpc
 
@@ -33,9 +33,6 @@ from proto import control_pb2 as pb
 from proto import dispatcher_pb2
 from proto.control_pb2_grpc import ControlStub
 
-P = ParamSpec("P")
-T = TypeVar("T")
-
 _MIB = 1 << 20
 _TRY_AGAIN = "; try again in a moment"
 _INTERRUPTED = (
@@ -63,7 +60,7 @@ class RemoteControl:
         self._stub = ControlStub(channel)
         self._manager = manager
 
-    async def call(
+    async def call[**P, T](
         self, method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]], /, *args: P.args, **kwargs: P.kwargs
     ) -> T:
         """Make the call `method` of LeaderApi on the leader, and return its result.
@@ -92,7 +89,7 @@ class RemoteControl:
 
     async def logs(
         self, service_refs: Sequence[str], task_refs: Sequence[str], options: LogOptions
-    ) -> AsyncGenerator[LogBlock, None]:
+    ) -> AsyncGenerator[LogBlock]:
         arguments = LOG_ARGUMENTS.dump(service_refs, task_refs, options)
         messages = self._stub.ForwardLogs(pb.CallRequest(format=FORMAT, name=LOG_ARGUMENTS.name, arguments=arguments))
         try:
@@ -104,7 +101,7 @@ class RemoteControl:
         finally:
             messages.cancel()
 
-    def _error(self, failure: "grpc.aio.AioRpcError | _ChannelClosed", advice: str = _TRY_AGAIN) -> PyswarmError:
+    def _error(self, failure: grpc.aio.AioRpcError | _ChannelClosed, advice: str = _TRY_AGAIN) -> PyswarmError:
         """Return the leader's error, or the reason why there is no response. `advice` is added if the connection was
         lost."""
         lost = Unavailable(f"the connection to the leader, {self._manager}, was lost{advice}")
@@ -165,7 +162,7 @@ def add_control_to_server(control: LeaderApi, server: grpc.aio.Server) -> None:
         call.result.write(result, response)
         return response
 
-    async def forward_logs(request: pb.CallRequest, context: Context) -> AsyncGenerator[dispatcher_pb2.LogBlock, None]:
+    async def forward_logs(request: pb.CallRequest, context: Context) -> AsyncGenerator[dispatcher_pb2.LogBlock]:
         await _require_own_format(request, context)
         if request.name != LOG_ARGUMENTS.name:
             raise InvalidArgument(f"the leader has no stream {quoted(request.name)}")

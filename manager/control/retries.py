@@ -2,11 +2,8 @@
 
 from collections.abc import Callable
 from enum import Enum
-from typing import TypeVar
 
 from core.errors import NoQuorum, NotLeader, Unavailable, UnknownOutcome
-
-Method = TypeVar("Method", bound=Callable[..., object])
 
 
 class NotConnected(Unavailable):
@@ -24,19 +21,19 @@ class Retry(Enum):
 _DECLARED: dict[object, Retry] = {}
 
 
-def read(method: Method) -> Method:
+def read[Method: Callable[..., object]](method: Method) -> Method:
     """Declare a call that changes nothing."""
     _DECLARED[method] = Retry.READ
     return method
 
 
-def write(method: Method) -> Method:
+def write[Method: Callable[..., object]](method: Method) -> Method:
     """Declare a change that is retried only after errors that prove that nothing was changed."""
     _DECLARED[method] = Retry.WRITE
     return method
 
 
-def repeatable_write(method: Method) -> Method:
+def repeatable_write[Method: Callable[..., object]](method: Method) -> Method:
     """Declare a change that takes effect only once even if it is repeated, for example because of a request id."""
     _DECLARED[method] = Retry.REPEATABLE_WRITE
     return method

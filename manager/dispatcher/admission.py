@@ -32,9 +32,9 @@ class SessionAdmission(grpc.aio.ServerInterceptor):
 
     async def intercept_service(
         self,
-        continuation: "Callable[[grpc.HandlerCallDetails], Awaitable[Handler | None]]",
+        continuation: Callable[[grpc.HandlerCallDetails], Awaitable[Handler | None]],
         handler_call_details: grpc.HandlerCallDetails,
-    ) -> "Handler | None":
+    ) -> Handler | None:
         if handler_call_details.method == _SESSION:
             if self._is_running:
                 self._next_batch = self._next_batch or asyncio.Event()

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
-from typing import Any, Generic
+from typing import Any
 
 from core.clock import Clock
 from core.errors import FailedPrecondition, NotLeader, Unavailable
@@ -12,7 +12,7 @@ from core.logs import logger
 from core.model import NodeDescription, Role
 from identity.model import NodeIdentity
 from manager.dispatcher.feed import Feed
-from manager.dispatcher.leader_term import Feeds, LeaderTerm
+from manager.dispatcher.leader_term import LeaderTerm
 from manager.dispatcher.liveness import CatchUp
 from manager.dispatcher.nodes import Machine, is_registered
 from manager.dispatcher.session import AgentSession
@@ -30,7 +30,7 @@ RELEASE_BATCH = 50
 would leave the leader idle."""
 
 
-class Dispatcher(Generic[Feeds]):
+class Dispatcher[Feeds: Sequence[Feed]]:
     """`on_suspicion` is called when the result of `is_suspect` may have changed. `timeout_factor` multiplies the
     heartbeat period. `new_feeds` is for LeaderTerm."""
 
@@ -112,9 +112,7 @@ class Dispatcher(Generic[Feeds]):
         """End the standby sessions, so that the server need not wait for them when it stops."""
         self._standbys.release()
 
-    async def stand_by(
-        self, node_id: str, description: NodeDescription, addr: str, asked: "asyncio.Future[Any]"
-    ) -> None:
+    async def stand_by(self, node_id: str, description: NodeDescription, addr: str, asked: asyncio.Future[Any]) -> None:
         """Wait until this manager leads. A new leader ends these waits in batches.
 
         `asked` is done when the agent sends another message, to ask for a response now. A follower then raises
@@ -159,7 +157,7 @@ class Standbys:
         self._turns: dict[str, asyncio.Event] = {}
         self._queue = WakeQueue(RELEASE_BATCH)
 
-    async def wait(self, node_id: str, asked: "asyncio.Future[Any]") -> None:
+    async def wait(self, node_id: str, asked: asyncio.Future[Any]) -> None:
         """Wait until `release` ends this wait.
 
         Before `release` is called, the wait also ends when `asked` is done or the node opens another standby session.

@@ -28,7 +28,7 @@ class Session(Protocol):
     @property
     def node_id(self) -> str: ...
 
-    def send(self, *feeds: "Feed", is_broadcast: bool = False) -> None:
+    def send(self, *feeds: Feed, is_broadcast: bool = False) -> None:
         """Send what has changed in these feeds. Set `is_broadcast` if many nodes may get the change."""
         ...
 

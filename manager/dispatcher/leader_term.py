@@ -4,7 +4,6 @@ import asyncio
 from collections import ChainMap
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
-from typing import Generic, TypeVar
 
 from core.clock import SECOND, Clock
 from core.codec import encode
@@ -43,12 +42,11 @@ _ROLE_LIMIT = 5.0
 _CATCH_UP = 2.0
 """Seconds in which an upgraded node can report what its tasks have done meanwhile. Releases go on only afterwards."""
 
-Feeds = TypeVar("Feeds", bound=Sequence[Feed])
 
 log = logger("manager.dispatcher")
 
 
-class LeaderTerm(Generic[Feeds]):
+class LeaderTerm[Feeds: Sequence[Feed]]:
     """Call `run` right after the creation, so that no change of the store is missed.
 
     The open sessions are stored in `sessions`; the keys are node ids. `on_suspicion` is called when the set of suspect
@@ -128,7 +126,7 @@ class LeaderTerm(Generic[Feeds]):
         return asyncio.get_running_loop().call_later(delay, call)
 
     def _submit(self, decide: Decide) -> None:
-        def log_failure(write: "asyncio.Future[None]") -> None:
+        def log_failure(write: asyncio.Future[None]) -> None:
             if error := write.exception():
                 log.warning("a change was not written", error=str(error))
 
@@ -244,7 +242,7 @@ class LeaderTerm(Generic[Feeds]):
     # Messages about the node itself
 
     def _write_report(self, session: Session, decide: Decide, size: int) -> None:
-        def close_after_failure(write: "asyncio.Future[None]") -> None:
+        def close_after_failure(write: asyncio.Future[None]) -> None:
             if isinstance(error := write.exception(), PyswarmError):
                 session.close(Unavailable(f"the node's report was not stored: {error.message}"))
 

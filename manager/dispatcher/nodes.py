@@ -43,7 +43,7 @@ class Machine(NamedTuple):
     is_clone: bool = False
     """Whether the machine says that a leader has refused it."""
 
-    def is_same(self, other: "Machine") -> bool:
+    def is_same(self, other: Machine) -> bool:
         if self.id and other.id:
             return self.id == other.id
         return self.addr == other.addr

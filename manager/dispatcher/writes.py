@@ -29,7 +29,7 @@ Decide = Callable[[Transaction], None]
 class _Write:
     decide: Decide
     size: int
-    done: "asyncio.Future[None]"
+    done: asyncio.Future[None]
 
 
 class WriteQueue:
@@ -46,7 +46,7 @@ class WriteQueue:
         self._wake = asyncio.Event()
         self._has_ended = False
 
-    def submit(self, decide: Decide, size: int = OBJECT_SIZE, *, urgent: bool = False) -> "asyncio.Future[None]":
+    def submit(self, decide: Decide, size: int = OBJECT_SIZE, *, urgent: bool = False) -> asyncio.Future[None]:
         """Call `decide` on the newest state when its turn comes. `size` is the estimated size in bytes.
 
         The future is done when the change is committed. It fails with the error of `decide` or of the Raft log, or with
@@ -161,7 +161,7 @@ class NodeWriter:
         write = self._writes.submit(decide, encode(changed).ByteSize(), urgent=True)
         write.add_done_callback(partial(self._written, node_id, topic))
 
-    def _written(self, node_id: str, topic: str, write: "asyncio.Future[None]") -> None:
+    def _written(self, node_id: str, topic: str, write: asyncio.Future[None]) -> None:
         self._writing.discard((node_id, topic))
         error = write.exception()
         if error is not None:
@@ -195,7 +195,7 @@ class ReportWriter:
         else:
             _acknowledge(session)  # a report without statuses needs no write
 
-    def _written(self, session: AgentSession, writes: "asyncio.Future[list[None]]") -> None:
+    def _written(self, session: AgentSession, writes: asyncio.Future[list[None]]) -> None:
         error = writes.exception()
         if error is None:
             session.inbox.written()

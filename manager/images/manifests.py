@@ -99,7 +99,7 @@ def _platform(digest: str, data: bytes) -> Platform:
 def _json_object(data: bytes, what: str) -> dict[str, Any]:
     try:
         value = json.loads(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         value = None
     if not isinstance(value, dict):
         raise InvalidArgument(f"{what} is not a JSON object")

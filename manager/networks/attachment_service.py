@@ -52,7 +52,7 @@ class AttachmentsServicer(Servicer):
         attachment_id = await self._replicator.update(lambda tx: attach(tx, node_id, wanted))
         try:
             attached = await self._allocated(attachment_id)
-        except (FailedPrecondition, Unavailable):
+        except FailedPrecondition, Unavailable:
             new = [reference.network_id for reference in wanted.networks]
             await self._replicator.update(lambda tx: detach(tx, attachment_id, new))
             raise

@@ -1,14 +1,10 @@
 """Stores the version of each item's last change, so that a node receives only the changes that it lacks."""
 
-from typing import Generic, TypeVar
-
 MIN_REMOVALS = 100
 """A log with at most this number of removals keeps them all."""
 
-T = TypeVar("T")
 
-
-class Log(Generic[T]):
+class Log[T]:
     """Items in the order of their last change, and recent removals."""
 
     def __init__(self) -> None:

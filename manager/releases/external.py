@@ -3,7 +3,8 @@
 from dataclasses import replace
 
 from core.model import SecretOrConfig, ServiceSpec
-from core.model.secrets_and_configs import R, key_of, name_of, references_of, referring_to
+from core.model.container import ConfigReference, SecretReference
+from core.model.secrets_and_configs import key_of, name_of, references_of, referring_to
 from core.settings.labels import STACK
 from manager.rules.releases import releases_of
 from manager.state.store import View
@@ -12,7 +13,7 @@ from manager.state.store import View
 def with_newest_external(view: View, spec: ServiceSpec, since: int = 0) -> ServiceSpec:
     """Return `spec` with the newest version of each external secret and config, if it was created after `since`."""
 
-    def newest(reference: R) -> R:
+    def newest[R: (SecretReference, ConfigReference)](reference: R) -> R:
         found = view.named(key_of(reference)[0], name_of(reference))
         if found is None or key_of(found) == key_of(reference) or found.meta.created_at <= since:
             return reference

@@ -6,15 +6,13 @@ Most rules run once for each service. With thousands of services, they must neit
 import zlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from core.codec import decode, dump, parse
 from core.model import Release, ReleasedService, ReleaseSpecs, ServiceSpec
 from core.settings.releases import Action
 from core.settings.service import settings_of
 from proto import model_pb2
-
-T = TypeVar("T")
 
 _LARGE = 256 << 10
 """Compressed specs of this size (bytes) take so much memory when they are decoded that only a few are kept."""
@@ -61,7 +59,7 @@ def sidecars_in(release: Release, main: str) -> Sequence[str]:
     return _sidecars(_Same(release.specs)).get(main, ())
 
 
-class _Same(Generic[T]):
+class _Same[T]:
     """A cache's key for a value that takes too long to hash or to compare."""
 
     __slots__ = ("value",)

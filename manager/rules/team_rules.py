@@ -177,7 +177,7 @@ class Rules:
     def of_node(self, ref: str) -> Iterator[Refusal]:
         try:
             is_suitable = not ref or suits_team(self._team, lookup(self._view, Node, ref))
-        except (NotFound, InvalidArgument):
+        except NotFound, InvalidArgument:
             return  # the node is checked again when it gets data
         if not is_suitable:
             yield self.refusal(f"the node {ref}, which is outside the team's constraints", "--constraint-rm CONSTRAINT")
@@ -397,7 +397,7 @@ def _node_networks(spec: ServiceSpec) -> tuple[str, ...]:
 def _network_name(view: View, ref: str) -> str:
     try:
         network = view.network(ref) or lookup(view, Network, ref)
-    except (NotFound, InvalidArgument):
+    except NotFound, InvalidArgument:
         return ref  # a deployment may still create it
     return network.spec.name
 

@@ -33,7 +33,7 @@ class Claim(NamedTuple):
     """See `Task.replaces`."""
 
     @property
-    def group(self) -> "Group":
+    def group(self) -> Group:
         return self.service_id, self.is_on_trial
 
 
@@ -131,7 +131,7 @@ class NodeInfo:
             self._share()
         return claim
 
-    def without(self, task_ids: Collection[str]) -> "NodeInfo":
+    def without(self, task_ids: Collection[str]) -> NodeInfo:
         """Return a copy of the node as it will be when these tasks have stopped. It is in no index."""
         copy = NodeInfo(self.node)
         copy.suspect = self.suspect

@@ -89,7 +89,7 @@ class Nodes:
         found = list(islice(suitable, wanted))
         return found if len(found) == wanted else []
 
-    def drain_changes(self) -> "Changes":
+    def drain_changes(self) -> Changes:
         changes = Changes(self._changed, self._pools)
         self._changed = set()
         return changes

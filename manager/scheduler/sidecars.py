@@ -3,7 +3,6 @@
 from collections import Counter
 from collections.abc import Sequence
 from functools import reduce
-from typing import TypeVar
 
 from core.model import Platform, Task, TaskState
 from core.units import format_size
@@ -12,7 +11,6 @@ from manager.rules.sidecars import tasks_beside
 from manager.scheduler.requirements import Requirements
 from manager.state.store import View
 
-T = TypeVar("T")
 _NO_PLATFORM = Platform("none", "none")
 """Stands for images that have no platform in common."""
 
@@ -62,7 +60,7 @@ def _add(one: Requirements, other: Requirements) -> Requirements:
     )
 
 
-def _union(one: tuple[T, ...], other: tuple[T, ...]) -> tuple[T, ...]:
+def _union[T](one: tuple[T, ...], other: tuple[T, ...]) -> tuple[T, ...]:
     return tuple(dict.fromkeys((*one, *other)))
 
 

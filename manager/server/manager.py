@@ -82,7 +82,7 @@ class Manager:
         bootstrap: bool,
         downloader: Downloader | None = None,
         restic: Restic | None = None,
-        leader_work: "Callable[[Manager], Mapping[str, Part]]" = lambda manager: {},
+        leader_work: Callable[[Manager], Mapping[str, Part]] = lambda manager: {},
     ) -> None:
         self.store = Store()
         self._watches = Watches(self.store)
@@ -396,7 +396,7 @@ async def _start(server: grpc.aio.Server) -> None:
         await starting
 
 
-async def _cancel(task: "asyncio.Task[None] | None") -> None:
+async def _cancel(task: asyncio.Task[None] | None) -> None:
     if task is not None:
         task.cancel()
         with suppress(asyncio.CancelledError):

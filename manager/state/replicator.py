@@ -5,7 +5,7 @@ import secrets
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain
-from typing import Any, TypeVar
+from typing import Any
 
 from core.clock import Clock
 from core.codec import dump
@@ -15,7 +15,6 @@ from manager.state.store import Change, Event, Store, Transaction, encode_entry
 from manager.state.store.entry_parts import parts_of
 from raft import MAX_COMMAND, Consensus
 
-T = TypeVar("T")
 Propose = Callable[[Sequence[Change]], Awaitable[None]]
 """Commits the changes as one log entry."""
 
@@ -28,7 +27,7 @@ _MAX_SHARED = 512 << 10
 @dataclass(frozen=True, slots=True)
 class _Request:
     decide: Callable[[Transaction], Any]
-    done: "asyncio.Future[Any]"
+    done: asyncio.Future[Any]
     last: bool
     """Whether the request must run after all other requests of its entry."""
     alone: bool = False
@@ -65,7 +64,7 @@ class Replicator:
         self._unsettled = False
         """Whether the outcome of an earlier entry is unknown, so that the store may be outdated."""
 
-    async def update(
+    async def update[T](
         self, decide: Callable[[Transaction], T], *, last: bool = False, alone: bool = False, in_thread: bool = False
     ) -> T:
         """Run `decide` in a transaction. Return its result after the writes are applied.

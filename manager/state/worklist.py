@@ -3,12 +3,9 @@
 from collections import deque
 from collections.abc import Hashable, Iterable
 from heapq import heappop, heappush
-from typing import Generic, TypeVar
-
-T = TypeVar("T", bound=Hashable)
 
 
-class Worklist(Generic[T]):
+class Worklist[T: Hashable]:
     """A first-in, first-out queue. Adding an item that is already queued has no effect."""
 
     def __init__(self, items: Iterable[T] = ()) -> None:
@@ -37,7 +34,7 @@ class Worklist(Generic[T]):
         return item
 
 
-class Timers(Generic[T]):
+class Timers[T: Hashable]:
     """Items with a time at which each is due. Setting an item again replaces its time."""
 
     def __init__(self) -> None:

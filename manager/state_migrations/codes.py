@@ -5,7 +5,7 @@ The texts here are those of the released versions, so they never change.
 
 import re
 from dataclasses import replace
-from typing import TypeVar, cast
+from typing import cast
 
 from core.model import (
     DataLeft,
@@ -20,8 +20,6 @@ from core.model import (
 )
 from core.settings.port_handover import Takeover
 from manager.state.store import Transaction
-
-T = TypeVar("T", bound=StoreObject)
 
 _BY_MESSAGE = {
     "waiting for the previous slot": StatusCode.WAITS_FOR_SLOT,
@@ -66,7 +64,7 @@ def _has_code(item: StoreObject) -> bool:
     return isinstance(item, Service) and item.is_blocked
 
 
-def with_codes(item: T) -> T:
+def with_codes[T: StoreObject](item: T) -> T:
     """Return the object with the codes that its texts stand for. Codes that it has already stay."""
     if isinstance(item, Task):
         return cast(T, _task_with_codes(item))

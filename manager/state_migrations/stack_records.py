@@ -56,7 +56,7 @@ def _read(stack: str, data: bytes, read_spec: ReadSpec) -> Record | None:
         found = json.loads(zlib.decompressobj().decompress(data, _MAX_TEXT))["specs"]
         record = {name: None if spec is None else read_spec(spec) for name, spec in found.items()}
         packed(Specs({name: spec for name, spec in record.items() if spec}, {}))  # raises for invalid Unicode
-    except (zlib.error, ValueError, KeyError, TypeError, AttributeError, RecursionError, PyswarmError):
+    except zlib.error, ValueError, KeyError, TypeError, AttributeError, RecursionError, PyswarmError:
         return None
     return record if all(_is_own(stack, name, spec) for name, spec in record.items()) else None
 

@@ -1,7 +1,6 @@
 """Remembers the stops that the gate has refused, and says when to ask again."""
 
 from collections.abc import Hashable, Iterable, Iterator, Sequence
-from typing import Generic, TypeVar
 
 from core.model import Release, Service, Task, Volume
 from manager.rules.bindings import claimants
@@ -10,11 +9,10 @@ from manager.rules.sidecars import main_task_of
 from manager.state.store import Event, Slot, View, slot_of
 from manager.stops.guards import Awaited, Wait
 
-K = TypeVar("K", bound=Hashable)
 _BEYOND_THE_SLOT = (Awaited.ROOM, Awaited.OTHER_TASKS, Awaited.QUORUM, Awaited.RELEASE)
 
 
-class Postponed(Generic[K]):
+class Postponed[K: Hashable]:
     """Holds a controller's keys for the work that it has to repeat.
 
     Thousands of tasks can wait for silent nodes, so an event brings back only the stops that it may concern.

@@ -35,7 +35,7 @@ address."""
 class _Invited:
     node_id: str
     ticket: bytes = field(default_factory=lambda: token_bytes(_TICKET_BYTES), repr=False)
-    stream: "asyncio.Future[Stream]" = field(default_factory=lambda: asyncio.get_running_loop().create_future())
+    stream: asyncio.Future[Stream] = field(default_factory=lambda: asyncio.get_running_loop().create_future())
     closed: asyncio.Event = field(default_factory=asyncio.Event)
 
 

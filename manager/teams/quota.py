@@ -51,7 +51,7 @@ class _Usage:
     nano_cpus: int = 0
     memory_bytes: int = 0
 
-    def __add__(self, other: "_Usage") -> "_Usage":
+    def __add__(self, other: _Usage) -> _Usage:
         return _Usage(
             tasks=self.tasks + other.tasks,
             nano_cpus=self.nano_cpus + other.nano_cpus,
@@ -59,7 +59,7 @@ class _Usage:
         )
 
     @staticmethod
-    def largest(usages: Sequence["_Usage"]) -> "_Usage":
+    def largest(usages: Sequence[_Usage]) -> _Usage:
         """Return the maximum of each resource."""
         return _Usage(
             tasks=max(usage.tasks for usage in usages),

@@ -27,7 +27,7 @@ class Rights:
         stack = stack_of(name)
         return max((role for team, role in self.teams if owns(team, stack)), default=Access.NONE)
 
-    def at_least(self, least: Access) -> "Rights":
+    def at_least(self, least: Access) -> Rights:
         """Return the rights without the teams in which the user has a lower role."""
         teams = tuple((team, role) for team, role in self.teams if role >= least)
         return Rights(self.is_admin, teams)

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from functools import cache, cached_property, lru_cache
-from typing import TypeVar, cast
+from typing import cast
 
 from core.model import (
     BackupTarget,
@@ -49,9 +49,6 @@ from manager.state.store.fast_replace import changed
 from manager.state.store.kinds import without_client_secret, without_private_keys, without_values
 from manager.state.store.tables import Tables
 from manager.teams.rights import Rights
-
-T = TypeVar("T", bound=StoreObject)
-Labelled = TypeVar("Labelled", Secret, Config, Network, Volume)
 
 
 class Visible:
@@ -106,11 +103,11 @@ class Visible:
                 return self._rights.role_for(item.stack)
         return Access.NONE
 
-    def shown(self, item: T) -> T | None:
+    def shown[T: StoreObject](self, item: T) -> T | None:
         """Return the object as the user may see it, or None."""
         role = self.role_for(item)
         if role is Access.NONE:
-            return cast("T | None", self._of_no_team(item))
+            return cast(T | None, self._of_no_team(item))
         if isinstance(item, Task):
             return cast(T, self._task(item, role))
         if role >= Access.DEPLOYER:
@@ -238,7 +235,7 @@ def _for_viewers(item: StoreObject) -> StoreObject:
     return item
 
 
-def _with_hidden_labels(item: Labelled) -> Labelled:
+def _with_hidden_labels[Labelled: (Secret, Config, Network, Volume)](item: Labelled) -> Labelled:
     return changed(item, spec=replace(item.spec, labels=_labels(item.spec.labels)))
 
 

@@ -1,14 +1,12 @@
 """Transactions that create, change and remove objects of any kind."""
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from core.errors import AlreadyExists, InvalidArgument, OutOfSequence
 from core.model import StoreObject
 from manager.state.store import STORED, Transaction, View, lookup
 from manager.state.store.kinds import kind_of
-
-T = TypeVar("T", bound=StoreObject)
 
 
 def create(
@@ -40,7 +38,7 @@ def update(tx: Transaction, item: Any, check: Callable[[View, Any], None]) -> No
     tx.change(old, spec=item.spec)
 
 
-def is_repeated(view: View, kind: type[T], new_id: str, name: str) -> bool:
+def is_repeated[T: StoreObject](view: View, kind: type[T], new_id: str, name: str) -> bool:
     """Return whether an earlier request has created `new_id`, which is derived from the request's id.
 
     Raise InvalidArgument if that request had another name.
@@ -51,7 +49,9 @@ def is_repeated(view: View, kind: type[T], new_id: str, name: str) -> bool:
     return existing is not None
 
 
-def remove(tx: Transaction, kind: type[T], ref: str, check: Callable[[View, T], None] | None = None) -> None:
+def remove[T: StoreObject](
+    tx: Transaction, kind: type[T], ref: str, check: Callable[[View, T], None] | None = None
+) -> None:
     """Delete an object. `check` raises an error if the object is in use."""
     item = lookup(tx, kind, ref)
     if check is not None:

@@ -20,7 +20,8 @@ from core.model import (
     Service,
     ServiceSpec,
 )
-from core.model.secrets_and_configs import R, key_of, kind_of, noun_of, referring_to, with_data, with_labels
+from core.model.container import ConfigReference, SecretReference
+from core.model.secrets_and_configs import key_of, kind_of, noun_of, referring_to, with_data, with_labels
 from core.settings.route_responses import parse_page
 from core.words import pluralize
 from manager.orchestrator.update_status import is_under_way
@@ -175,5 +176,7 @@ def _with_newest_version(
     return replace(spec, task=replace(spec.task, container=container))
 
 
-def _updated_references(references: Iterable[R], older: Collection[SecretOrConfigKey], newest_id: str) -> tuple[R, ...]:
+def _updated_references[R: (SecretReference, ConfigReference)](
+    references: Iterable[R], older: Collection[SecretOrConfigKey], newest_id: str
+) -> tuple[R, ...]:
     return tuple(referring_to(item, newest_id) if key_of(item) in older else item for item in references)

@@ -38,6 +38,6 @@ def check_count(name: str, value: int | None) -> None:
 def is_json(data: bytes) -> bool:
     try:
         json.loads(data.decode())
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     return True

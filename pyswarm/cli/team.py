@@ -109,7 +109,7 @@ def _list_option(name: str, text: str) -> click.Option:
 @click.argument("name")
 @click.pass_obj
 def create(client: Client, /, name: str, **given: _Given) -> None:
-    empty = cast("api.TeamSpec", {"Name": name, "Quota": {}, "Limits": {}})
+    empty = cast(api.TeamSpec, {"Name": name, "Quota": {}, "Limits": {}})
     spec = _changed(empty, given)
     client.post(f"{TEAMS}/create", spec)
     _report(client, spec, objects={}, allowed=[])
@@ -167,9 +167,9 @@ def _items_of(value: _Given) -> list[str]:
 
 def _set_number(spec: api.TeamSpec, flag: _NumberFlag, value: int) -> None:
     """Set a quota or a default limit. A quota of CPUs or memory also sets the default limit, if there is none."""
-    section = cast("dict[str, int]", spec[flag.section])
+    section = cast(dict[str, int], spec[flag.section])
     section[flag.key] = value
-    limits = cast("dict[str, int]", spec["Limits"])
+    limits = cast(dict[str, int], spec["Limits"])
     needs_limit = value and flag.section == "Quota" and flag.key in _DEFAULT_LIMITS
     if needs_limit and not limits.get(flag.key):
         limits[flag.key] = _DEFAULT_LIMITS[flag.key].clamp(value // _TASKS_PER_QUOTA)

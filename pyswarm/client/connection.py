@@ -9,7 +9,7 @@ import zlib
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, suppress
 from io import BufferedReader, BytesIO
-from typing import TYPE_CHECKING, BinaryIO, Literal, Protocol, TypeVar, cast, overload, runtime_checkable
+from typing import TYPE_CHECKING, BinaryIO, Literal, Protocol, cast, overload, runtime_checkable
 from urllib.parse import quote
 
 from core.errors import FailedPrecondition, InvalidArgument, PyswarmError, Unavailable
@@ -41,8 +41,7 @@ _OTHER_ENGINES = {"Docker": "Docker Engine", "Libpod": "Podman"}
 COMPRESSED = {"Content-Encoding": DEFLATE, "Accept-Encoding": DEFLATE}
 """With these headers, the client compresses a JSON body. Only some routes accept that."""
 Body = str | bytes | BinaryIO | Iterable[bytes] | None
-Parts = Generator[bytes, None, None]
-T = TypeVar("T")
+Parts = Generator[bytes]
 
 
 _BATCH = ApiPath[list[api.BatchedResponse | None]](BATCH_PATH)
@@ -68,7 +67,7 @@ class Client:
 
     def __init__(
         self,
-        host: "str | Tunnel | GatewayTunnel",
+        host: str | Tunnel | GatewayTunnel,
         version: str = API_VERSION,
         *,
         may_prompt: bool = True,
@@ -116,7 +115,7 @@ class Client:
         return self._tunnel is not None
 
     @property
-    def remote_addresses(self) -> "list[SshAddress]":
+    def remote_addresses(self) -> list[SshAddress]:
         """The SSH hosts of which the client uses one. The list is empty for a local daemon and for a gateway."""
         return list(self._tunnel.addresses) if self._tunnel else []
 
@@ -210,7 +209,7 @@ class Client:
     def _key_of(self, read: Read[object]) -> Key:
         return _key(self._target(read.path, read.query), *_encoded(read.body, read.headers))
 
-    def ask(self, read: Read[T]) -> T:
+    def ask[T](self, read: Read[T]) -> T:
         """Return the response to a read."""
         method = "GET" if read.body is None else "POST"
         return cast(T, self._call(method, read.path, read.query, read.body, True, read.headers, Effect.READ))
@@ -228,7 +227,7 @@ class Client:
     @overload
     def get(self, path: Literal["/networks"], query: Query = None) -> list[api.Network]: ...
     @overload
-    def get(self, path: ApiPath[T], query: Query = None, *, headers: Headers = None) -> T: ...
+    def get[T](self, path: ApiPath[T], query: Query = None, *, headers: Headers = None) -> T: ...
     @overload
     def get(self, path: str, query: Query = None, parse: bool = True, headers: Headers = None) -> object: ...
     def get(self, path: str, query: Query = None, parse: bool = True, headers: Headers = None) -> object:
@@ -241,7 +240,7 @@ class Client:
         return response.getheader(name, "")
 
     @overload
-    def post(
+    def post[T](
         self,
         path: ApiPath[T],
         body: object = None,
@@ -347,7 +346,7 @@ class Client:
 
         return self._run(attempt, effect)
 
-    def _run(self, attempt: Callable[[], T], effect: Effect) -> T:
+    def _run[T](self, attempt: Callable[[], T], effect: Effect) -> T:
         """Return the result of `attempt`, which sends a request. Forget the responses that may be outdated then."""
 
         def forgetting() -> T:
@@ -451,7 +450,7 @@ class Client:
         def send() -> None:
             try:
                 connection.request(method, target, body, dict(headers or {}))
-            except (BrokenPipeError, ConnectionResetError):
+            except BrokenPipeError, ConnectionResetError:
                 # The daemon may refuse a request before it has read the body. Its response then has the reason.
                 with suppress(OSError):
                     connection.sock.shutdown(socket.SHUT_WR)
@@ -484,7 +483,7 @@ class Client:
         connection = UnixConnection(self.socket_path, self._timeout)
         try:
             connection.connect()
-        except (FileNotFoundError, ConnectionRefusedError):
+        except FileNotFoundError, ConnectionRefusedError:
             raise CannotConnect(
                 f"Cannot connect to the pyswarm daemon at {self.host}. Is the pyswarm daemon running?\n"
                 f"{how_to_start(self.socket_path)}"
@@ -506,7 +505,7 @@ class Client:
                 f"the answer from {self.host} is not JSON: check that the pyswarm daemon listens there"
             ) from None
 
-    def _do(self, step: Callable[[], T]) -> T:
+    def _do[T](self, step: Callable[[], T]) -> T:
         """If the connection breaks, raise ConnectionLost."""
         try:
             return step()
@@ -525,7 +524,7 @@ def path_to(collection: Literal["/nodes"], reference: str) -> ApiPath[api.Node]:
 @overload
 def path_to(collection: Literal["/networks"], reference: str) -> ApiPath[api.Network]: ...
 @overload
-def path_to(collection: ApiPath[list[T]], reference: str) -> ApiPath[T]: ...
+def path_to[T](collection: ApiPath[list[T]], reference: str) -> ApiPath[T]: ...
 @overload
 def path_to(collection: str, reference: str) -> str: ...
 def path_to(collection: str, reference: str) -> str:
@@ -573,5 +572,5 @@ def reason_of(body: bytes) -> str:
     """Return the message in the body of an error response."""
     try:
         return str(json.loads(body)["message"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return body.decode(errors="replace").strip() or "the daemon gave no reason"

@@ -86,7 +86,7 @@ class Contexts:
         """Return the name that `use` has stored."""
         try:
             return decode(self._current.read_bytes(), errors="replace").strip() or DEFAULT
-        except (FileNotFoundError, NotADirectoryError, PermissionError):  # HOME may be missing, or another user's
+        except FileNotFoundError, NotADirectoryError, PermissionError:  # HOME may be missing, or another user's
             return DEFAULT
 
     def use(self, name: str) -> None:
@@ -104,7 +104,7 @@ class Contexts:
             return Context(name, checked_hosts(stored["Hosts"]), str(stored.get("Description") or ""))
         except FileNotFoundError:
             raise _not_found(name) from None
-        except (ValueError, LookupError, TypeError, AttributeError, RecursionError, InvalidArgument):
+        except ValueError, LookupError, TypeError, AttributeError, RecursionError, InvalidArgument:
             raise FailedPrecondition(
                 f"{file} is damaged: run `pyswarm context rm --force {name}`, and create the context again"
             ) from None
@@ -139,7 +139,7 @@ class Contexts:
     def login_of(self, node_id: str) -> SshAddress | None:
         try:
             return parse_address((self._folder / "logins" / checked_name(node_id)).read_text().strip())
-        except (OSError, ValueError, InvalidArgument):
+        except OSError, ValueError, InvalidArgument:
             return None
 
     def remove(self, name: str) -> None:
@@ -206,7 +206,7 @@ class Contexts:
         """Return the host that was used last and the id of its cluster, or empty strings."""
         try:
             host, cluster = self._file(name, "last").read_text().split()
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return "", ""
         return host, cluster
 

@@ -50,7 +50,7 @@ class Remote(NamedTuple):
         text = self.client.header(self._call, {"path": self.path}, "X-Docker-Container-Path-Stat")
         return json.loads(b64decode(text)) if text else None
 
-    def followed(self) -> "Remote":
+    def followed(self) -> Remote:
         """Return the target if the path is a symbolic link."""
         target = (self.describe() or {}).get("linkTarget")
         return self._replace(path=posixpath.join(posixpath.dirname(self.path), target)) if target else self

@@ -1,7 +1,6 @@
 """Errors of calls to the daemon, and of operations that consist of several calls."""
 
 from collections.abc import Callable, Sequence
-from typing import TypeVar, TypeVarTuple
 
 from core.errors import (
     KIND_HEADER,
@@ -23,9 +22,6 @@ UNAVAILABLE = 503
 LEADER_TIMEOUT = 504
 
 DAEMON_PREFIX = "Error response from daemon: "
-
-T = TypeVar("T")
-Arguments = TypeVarTuple("Arguments")
 
 
 class ApiError(PyswarmError):
@@ -89,7 +85,7 @@ class OperationFailed(PyswarmError):
     """An operation, such as a deployment, has not reached its goal. The message is complete and may have many lines."""
 
 
-def unless_not_found(call: Callable[[*Arguments], T], *arguments: *Arguments) -> T | None:
+def unless_not_found[*Arguments, T](call: Callable[[*Arguments], T], *arguments: *Arguments) -> T | None:
     """Return the result of an API call, or None if the daemon answers that the object or path does not exist."""
     try:
         return call(*arguments)

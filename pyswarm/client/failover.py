@@ -8,14 +8,12 @@ import math
 import time
 from collections.abc import Callable
 from enum import Enum, auto
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from core.errors import MAY_BE_MADE, PyswarmError, Unavailable
 from pyswarm.client.errors import ApiError, CannotConnect, ConnectionLost, TimedOut
 from pyswarm.client.retry import INTERVAL, QUIET_TIME, SHORT_TIMEOUT, is_temporary, waiting_note
 from pyswarm.client.time_limit import TimeLimit
-
-T = TypeVar("T")
 
 
 class Effect(Enum):
@@ -50,7 +48,7 @@ class Failover:
         self.lost_connections = 0
         self._has_reached_daemon = False
 
-    def run(self, attempt: Callable[[], T], effect: Effect) -> T:
+    def run[T](self, attempt: Callable[[], T], effect: Effect) -> T:
         """Return the result of `attempt`, which sends the request.
 
         Raise TimedOut at the end of the time limit. The error says if a change may have been made.

@@ -29,7 +29,7 @@ class Details:
     rest: str
 
     @classmethod
-    def of(cls, text: str) -> "Details":
+    def of(cls, text: str) -> Details:
         pairs = dict(pair.partition("=")[::2] for pair in text.split(","))
         node, service, task = (pairs.pop(f"{_PREFIX}{name}.id", "") for name in ("node", "service", "task"))
         return cls(node, service, task, ",".join(f"{key}={value}" for key, value in sorted(pairs.items())))

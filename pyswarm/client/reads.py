@@ -2,26 +2,25 @@
 
 import json
 from collections.abc import Mapping, Sequence
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 from urllib.parse import urlencode
 
 from pyswarm.common.batch import REGISTRY_AUTH, SPEC_KEY
 
 Query = Mapping[str, object] | None
 Headers = Mapping[str, str] | None
-T_co = TypeVar("T_co", covariant=True)
 
 
-class ApiPath(str, Generic[T_co]):
+class ApiPath[T](str):
     """A path of the API with the shape of its response, such as `ApiPath[api.Router]("/pyswarm/router")`."""
 
     __slots__ = ()
 
 
-class Read(NamedTuple, Generic[T_co]):
+class Read[T](NamedTuple):
     """A request that changes nothing: a GET, or a POST if it has a body."""
 
-    path: ApiPath[T_co] | str
+    path: ApiPath[T] | str
     query: Query = None
     body: object = None
     headers: Headers = None

@@ -81,7 +81,7 @@ def _from_file(registry: str, warn: Warn) -> Mapping[str, str]:
         config: dict[str, Any] = json.loads(path.read_bytes().strip() or "{}")
     except FileNotFoundError:
         return {}
-    except (OSError, ValueError):
+    except OSError, ValueError:
         raise FailedPrecondition(f"{path} cannot be read: correct it, or log in again with docker login") from None
     try:
         return _saved_credentials(config, registry, warn)

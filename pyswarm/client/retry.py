@@ -2,7 +2,6 @@
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 from core.errors import PyswarmError, Unauthenticated, Unavailable
 from pyswarm.client.errors import (
@@ -26,10 +25,9 @@ RESTART_TIMEOUT = 300.0
 """Seconds that suffice for a restart of the daemon, or a reboot of its host."""
 QUIET_TIME = 2.0
 """Seconds after which a command says why it waits."""
-T = TypeVar("T")
 
 
-def with_retries(call: Callable[[], T], advice: str) -> T:
+def with_retries[T](call: Callable[[], T], advice: str) -> T:
     """Return the result of `call`. Repeat it for up to 30 s while the cluster has no leader or the daemon is down.
 
     After that, raise OperationFailed with the last error and `advice`, a sentence about the state of the change.
@@ -38,7 +36,7 @@ def with_retries(call: Callable[[], T], advice: str) -> T:
     return across_restarts(call, advice, lambda text: None, SHORT_TIMEOUT)
 
 
-def across_restarts(
+def across_restarts[T](
     call: Callable[[], T], advice: str, warn: Callable[[str], None], timeout: float = RESTART_TIMEOUT
 ) -> T:
     """Like `with_retries`, but for `timeout` seconds, and at least 30. After some seconds, `warn` gets the reason.

@@ -102,7 +102,7 @@ def _saved(spec: api.ServiceSpec) -> api.StoppedSettings:
             and all(isinstance(item, dict) for item in (*saved["Mode"].values(), saved.get("Labels", {})))
             and all(isinstance(port, dict) for port in saved.get("Ports", ()))
         )
-    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+    except ValueError, KeyError, TypeError, AttributeError, RecursionError:
         is_valid = False
     if not is_valid:
         raise FailedPrecondition(

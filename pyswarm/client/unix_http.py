@@ -51,11 +51,11 @@ class _Socket(socket.socket):
 
     check_silence: SilenceCheck | None = None
 
-    def recv_into(self, buffer: "WriteableBuffer", nbytes: int = 0, flags: int = 0) -> int:
+    def recv_into(self, buffer: WriteableBuffer, nbytes: int = 0, flags: int = 0) -> int:
         self._wait_for(select.POLLIN)
         return super().recv_into(buffer, nbytes, flags)
 
-    def sendall(self, data: "ReadableBuffer", flags: int = 0, /) -> None:
+    def sendall(self, data: ReadableBuffer, flags: int = 0, /) -> None:
         if self.check_silence is None:
             super().sendall(data, flags)
             return

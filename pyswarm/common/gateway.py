@@ -120,7 +120,7 @@ async def _read_response(reader: asyncio.StreamReader) -> bytes:
             return body
         refusal = json.loads(body)
         message = str(refusal["message"])
-    except (EOFError, asyncio.LimitOverrunError, ValueError, LookupError, TypeError):
+    except EOFError, asyncio.LimitOverrunError, ValueError, LookupError, TypeError:
         raise ConnectionError("the response is not that of a gateway") from None
     if status == 401 or refusal.get("code") == Unauthenticated.code:
         raise Unauthenticated(message)

@@ -34,7 +34,7 @@ class DaemonConfig:
     """The address (host:port) of the Prometheus endpoint. If it is empty, there is no endpoint."""
     log_format: str
     log_level: str
-    generic_resources: "tuple[GenericResource, ...]" = ()
+    generic_resources: tuple[GenericResource, ...] = ()
     """Resources that tasks can reserve, in addition to those that the Docker Engine reports."""
     timeout_factor: int = 1
     """Multiplies the timeouts for other nodes and for the relay. Slow networks and hosts need a higher factor."""

@@ -82,7 +82,7 @@ def _unit_installed() -> bool:
     return run_program(["systemctl", "cat", UNIT]).returncode == 0
 
 
-def detached(socket_path: str) -> "subprocess.Popen[bytes]":
+def detached(socket_path: str) -> subprocess.Popen[bytes]:
     """Start a daemon in a new session, so that it keeps running after the calling command has ended."""
     log = os.open(LOG, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o600)
     try:

@@ -163,7 +163,7 @@ async def _start_discovery(discovery: Server) -> None:
 
 
 async def _serve_tasks(
-    sockets: SocketHolders, server: Server, discovery: Server, node: LocalNodeApi, resuming: "asyncio.Task[None]"
+    sockets: SocketHolders, server: Server, discovery: Server, node: LocalNodeApi, resuming: asyncio.Task[None]
 ) -> None:
     """Serve the sockets that tasks mount, until cancelled.
 

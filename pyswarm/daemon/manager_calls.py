@@ -2,7 +2,6 @@
 
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable
-from typing import TypeVar
 
 import grpc
 
@@ -11,10 +10,8 @@ from core.transport.rpc import error_of
 from identity.credentials import Credentials
 from identity.model import MANAGER_NAME
 
-T = TypeVar("T")
 
-
-async def call_any_manager(
+async def call_any_manager[T](
     credentials: Credentials,
     managers: Iterable[str],
     call: Callable[[grpc.aio.Channel], Awaitable[T]],

@@ -1,7 +1,5 @@
 """The interface through which the API server calls the node. `pyswarm.daemon.node.local` implements the interface."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field

@@ -52,7 +52,7 @@ class ClusterUsage:
         """The reasons why nodes have no report."""
         self._changed = asyncio.Event()
 
-    async def results(self) -> AsyncGenerator[api.Stats, None]:
+    async def results(self) -> AsyncGenerator[api.Stats]:
         """Yield a result in each interval. Before the first result, raise the errors
         of calls to the cluster. Later, only log them."""
         service_ids = [(await self._control.get_service(ref)).id for ref in self._filters.get("service", ())]

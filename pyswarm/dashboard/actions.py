@@ -4,7 +4,6 @@ import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import TypeVar
 
 from core.errors import FailedPrecondition, InvalidArgument, NotFound
 from core.settings.autoscale import LABEL as AUTOSCALE
@@ -33,7 +32,6 @@ _MAX_DIGITS = 7
 _MAX_EXPLAINED = 20
 _MAX_NAMED = 5
 """The plan for draining a node names at most this many of the services that no other node can run."""
-T = TypeVar("T", api.Service, api.Node)
 
 
 def reads_for_plan(cluster: Cluster, request: Mapping[str, object]) -> list[str]:
@@ -88,7 +86,7 @@ def _plan_for_stack(stack: str, releases: Sequence[api.Release], action: str, va
     return Plan(command, effect, flags=DETACH, rollback=Rollback(stack, int(value or 0)))
 
 
-def _unchanged(cluster: Cluster, item: T | None, shown: object) -> T:
+def _unchanged[T: (api.Service, api.Node)](cluster: Cluster, item: T | None, shown: object) -> T:
     """Return the service or node if it still has the settings that the page has `shown`."""
     if item is None:
         raise NotFound("the service or node was removed in the meantime")

@@ -2,14 +2,13 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from typing import TypeVar, cast
+from typing import cast
 
 from core.model.teams import TeamSpec
 from core.settings.teams import Access, owns, stack_of
 from pyswarm.client.connection import ApiPath
 from pyswarm.common import api
 
-T = TypeVar("T")
 _UNKNOWN = api.ServiceStatus(
     ServiceID="", ServiceName="", Phase="starting", Running=0, Desired=0, Completed=0, Done=0, Total=0, Active=0
 )
@@ -72,9 +71,9 @@ class Cluster:
             self._ids = {item["Spec"]["Name"].lower(): item["ID"] for item in self.services.values()}
         return self.services.get(self._ids.get(name.lower(), ""))
 
-    def response(self, path: ApiPath[T]) -> T | None:
+    def response[T](self, path: ApiPath[T]) -> T | None:
         """Return the response to GET `path`, or None if it has not been read yet."""
-        return cast("T | None", self.responses.get(path))
+        return cast(T | None, self.responses.get(path))
 
     def status_of(self, service: api.Service) -> api.ServiceStatus:
         """Return the service's status. That of a new service may not have been read yet."""

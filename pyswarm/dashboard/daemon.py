@@ -4,7 +4,6 @@ import asyncio
 import json
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
-from typing import TypeVar
 
 import aiohttp
 
@@ -13,7 +12,6 @@ from pyswarm.client.connection import API_VERSION, ApiPath, reason_of
 from pyswarm.client.errors import ApiError
 from pyswarm.client.reads import Query, shown_parameter
 
-T = TypeVar("T")
 _ANSWER_SECONDS = 30.0
 _ERRORS = (aiohttp.ClientError, OSError, TimeoutError)
 
@@ -34,11 +32,11 @@ class Daemon:
         if self._session is not None:
             await self._session.close()
 
-    async def get(self, path: ApiPath[T], query: Query = None) -> T:
+    async def get[T](self, path: ApiPath[T], query: Query = None) -> T:
         found: T = json.loads(await self.read(path, query))
         return found
 
-    async def call(self, method: str, path: ApiPath[T], body: object = None) -> T:
+    async def call[T](self, method: str, path: ApiPath[T], body: object = None) -> T:
         """Send `body` as JSON, and return the response's JSON value. An empty response is an empty object."""
         found: T = json.loads(await self.read(path, None, method, body) or b"{}")
         return found
@@ -57,7 +55,7 @@ class Daemon:
             async for part in response.content.iter_any():
                 yield part
 
-    async def lines(self, path: ApiPath[T], query: Query = None) -> AsyncIterator[T]:
+    async def lines[T](self, path: ApiPath[T], query: Query = None) -> AsyncIterator[T]:
         """Yield the JSON value of each line of a response that may have no end."""
         rest = b""
         async for part in self.stream(path, query):

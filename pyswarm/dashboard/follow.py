@@ -5,7 +5,6 @@ import json
 import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
-from typing import TypeVar
 
 from core.errors import InvalidArgument, PyswarmError, Unauthenticated
 from core.logs import logger
@@ -48,7 +47,6 @@ _SERVICES = ApiPath[list[api.Service]]("/services")
 _NODES = ApiPath[list[api.Node]]("/nodes")
 _NETWORKS = ApiPath[list[api.Network]]("/networks")
 
-T = TypeVar("T")
 
 log = logger("pyswarm.dashboard")
 
@@ -245,7 +243,7 @@ class Follower:
     async def _read_statuses(self) -> None:
         await self._read_list(_STATUSES, self.cluster.statuses, lambda item: item["ServiceID"])
 
-    async def _read_list(
+    async def _read_list[T](
         self, path: ApiPath[list[T]], known: dict[str, T], key: Callable[[T], str], query: Query = None
     ) -> None:
         """Replace the items in `known` if the response has changed."""

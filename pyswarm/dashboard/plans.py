@@ -41,7 +41,7 @@ class Plan:
     rollback: Rollback | None = None
     """Set in place of `proposal`, which follows from a dry run."""
 
-    def with_hazards(self, hazards: Sequence[api.Hazard]) -> "Plan":
+    def with_hazards(self, hazards: Sequence[api.Hazard]) -> Plan:
         harmless = _HARMLESS_IN_DRAIN if "UpdatedNode" in (self.proposal or {}) else _HARMLESS
         is_harmful = any(hazard["Code"] not in harmless for hazard in hazards)
         warnings = dict.fromkeys(hazard["Message"] for hazard in hazards)

@@ -72,10 +72,10 @@ class Daemon:
                         return 429, await response.read()
                     failures.add(address, monotonic())
                 return response.status, await response.read()
-        except (aiohttp.ClientError, OSError):
+        except aiohttp.ClientError, OSError:
             raise Unavailable("the daemon on this manager does not respond") from None
 
-    async def user_socket(self, token: str, address: str) -> "UserSocket":
+    async def user_socket(self, token: str, address: str) -> UserSocket:
         """Return a socket whose connections belong to the token's user. Raises Unauthenticated."""
         connection, _ = await self.log_in(token, address)  # only checks the token
         _, writer = connection

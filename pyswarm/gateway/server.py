@@ -142,7 +142,7 @@ class Server:
                 await request.read()
         except web.HTTPRequestEntityTooLarge:
             return json_response({"message": too_large_text(request)}, 413)
-        except (TimeoutError, ConnectionError, web.RequestPayloadError):
+        except TimeoutError, ConnectionError, web.RequestPayloadError:
             return json_response({"message": "the request's body is incomplete"}, 400)
         try:
             return await handler(request)

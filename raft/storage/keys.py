@@ -113,7 +113,7 @@ def _unlock(path: Path, locked: bytes, unlock_key: bytes) -> list[bytes]:
         raise Locked(f"{path} is locked: reading this manager's log needs the cluster's unlock key")
     try:
         return list(pb.RaftKeyFile.FromString(DataKey(unlock_key).open(locked, _PLACE)).keys)
-    except (DecryptionError, DecodeError):
+    except DecryptionError, DecodeError:
         raise Locked(
             f"{path} is locked with another unlock key than the given one; if the unlock key was changed while this "
             "manager was stopped, give the previous unlock key"

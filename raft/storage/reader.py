@@ -44,7 +44,7 @@ def owner_of(folder: Path) -> Owner:
     try:
         with reading(path):
             _, payload = next(read_frames(FileBytes(path)), (0, None))
-    except (Torn, Damaged):
+    except Torn, Damaged:
         payload = None
     if payload is None:
         raise DamagedState(path, 0, "the file's header is damaged")

@@ -134,7 +134,7 @@ class Link:
                 call.cancel()
                 self.connection = None
 
-    async def _write(self, call: "grpc.aio.StreamStreamCall[pb.RaftMessage, pb.RaftMessage]") -> None:
+    async def _write(self, call: grpc.aio.StreamStreamCall[pb.RaftMessage, pb.RaftMessage]) -> None:
         while True:
             while self._queue:
                 message = self._queue.popleft()
@@ -143,7 +143,7 @@ class Link:
             self._wake.clear()
             await self._wake.wait()
 
-    async def _read(self, call: "grpc.aio.StreamStreamCall[pb.RaftMessage, pb.RaftMessage]") -> None:
+    async def _read(self, call: grpc.aio.StreamStreamCall[pb.RaftMessage, pb.RaftMessage]) -> None:
         while True:
             wire = await call.read()
             if not isinstance(wire, pb.RaftMessage):
@@ -178,7 +178,7 @@ def _size(message: Message) -> int:
     return _HEAD_BYTES + (message.size if isinstance(message, Append) else 0)
 
 
-def _mark_retrieved(session: "asyncio.Task[None]") -> None:
+def _mark_retrieved(session: asyncio.Task[None]) -> None:
     """Read the session's exception. Otherwise, asyncio may log it as unhandled."""
     if not session.cancelled():
         session.exception()

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator
-from typing import NoReturn, Protocol, TypeVar
+from typing import NoReturn, Protocol
 
 import grpc
 from google.protobuf.message import DecodeError
@@ -21,8 +21,6 @@ from raft.messages import Message
 from raft.transport.link import REMOVED_KEY
 
 _MAX_REPLIES = 1024
-
-M = TypeVar("M", bound=Wire)
 
 
 class Host(Protocol):
@@ -226,7 +224,7 @@ class Servicer(raft_pb2_grpc.RaftServicer):
             stream.put(error)
 
 
-async def _readable(messages: AsyncIterator[M]) -> AsyncIterator[M]:
+async def _readable[M: Wire](messages: AsyncIterator[M]) -> AsyncIterator[M]:
     """Raises InvalidArgument if a message cannot be decoded."""
     try:
         async for message in messages:

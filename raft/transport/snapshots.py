@@ -81,7 +81,7 @@ async def receive_snapshot(parts: AsyncIterator[pb.RaftSnapshotPart], path: Path
     return first.term
 
 
-def _abandon(opening: "asyncio.Future[SnapshotWriter]") -> None:
+def _abandon(opening: asyncio.Future[SnapshotWriter]) -> None:
     """Delete the file in a worker thread, because `abandon` may have to wait for a write."""
     if opening.exception() is None:
         asyncio.get_running_loop().run_in_executor(None, opening.result().abandon)

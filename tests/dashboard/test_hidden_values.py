@@ -148,7 +148,7 @@ class Shop:
         return TaskManager(task, TaskStatus(state=TaskState.ASSIGNED), controller, self.cluster.clock, lambda *_: None)
 
     @asynccontextmanager
-    async def open(self, node_id: str, request: StreamRequest) -> AsyncIterator["Response"]:
+    async def open(self, node_id: str, request: StreamRequest) -> AsyncIterator[Response]:
         response = Response()
         if request.HasField("facts"):
             task = self.cluster.tasks[request.facts.task_id]

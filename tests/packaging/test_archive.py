@@ -43,7 +43,7 @@ def installed(archive: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     return home
 
 
-def install(archive: Path, home: Path) -> "subprocess.CompletedProcess[str]":
+def install(archive: Path, home: Path) -> subprocess.CompletedProcess[str]:
     return subprocess.run([INSTALL_SCRIPT, archive, home], capture_output=True, text=True)
 
 

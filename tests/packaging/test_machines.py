@@ -148,7 +148,7 @@ def environment(folder: Path) -> dict[str, str]:
 
 @needs_vagrant
 def test_vagrantfile_is_valid(tmp_path):
-    def validate(**settings: str) -> "subprocess.CompletedProcess[str]":
+    def validate(**settings: str) -> subprocess.CompletedProcess[str]:
         command = ["vagrant", "validate", "--ignore-provider"]
         variables = environment(tmp_path) | settings
         return subprocess.run(command, cwd=PROJECT / "vagrant", env=variables, capture_output=True, text=True)

@@ -64,7 +64,7 @@ def on_macos(tmp_path_factory):
     assert {"grpc", "uvloop", "cryptography", "google"} <= set(missing)
     environment = {"MISSING": " ".join([*missing, "core.linux"]), "HOME": str(tmp_path_factory.mktemp("home"))}
 
-    def run(code: str, *arguments: str) -> "subprocess.CompletedProcess[str]":
+    def run(code: str, *arguments: str) -> subprocess.CompletedProcess[str]:
         command = [sys.executable, "-c", _AS_ON_MACOS + code, *arguments]
         return subprocess.run(command, env=environment, capture_output=True, text=True)
 

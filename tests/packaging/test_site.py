@@ -19,7 +19,7 @@ def checkout(tmp_path: Path) -> Path:
     return copy_checkout(tmp_path, "*.md", "docs", "examples", "scripts/site", "zensical.toml")
 
 
-def build(checkout: Path) -> "subprocess.CompletedProcess[str]":
+def build(checkout: Path) -> subprocess.CompletedProcess[str]:
     environment = os.environ | {"PYSWARM_VENV": sys.prefix}
     return subprocess.run([checkout / "scripts/site"], env=environment, capture_output=True, text=True)
 

@@ -108,7 +108,7 @@ class Environment:
         for wheel in wheels:
             self.pip("install", "--no-deps", "--no-index", "--link-mode", "copy", wheel)
 
-    def run(self, program: str, *arguments: str) -> "subprocess.CompletedProcess[str]":
+    def run(self, program: str, *arguments: str) -> subprocess.CompletedProcess[str]:
         variables = {"PATH": os.environ["PATH"], "PYTHONPATH": str(self.folder / "dependencies")}
         command = [self.folder / "venv/bin" / program, *arguments]
         return subprocess.run(command, cwd=self.folder, env=variables, capture_output=True, text=True)

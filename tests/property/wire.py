@@ -1,12 +1,10 @@
 """A hypothesis strategy for protobuf messages with any content."""
 
-from typing import Any, TypeVar
+from typing import Any
 
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.message import Message
 from hypothesis import strategies as st
-
-M = TypeVar("M", bound=Message)
 
 _EDGES = [0, 1, 2, 3, 4, 7, 1 << 31, 1 << 32, (1 << 63) - 1]
 _UNSIGNED = st.sampled_from([*_EDGES, (1 << 63), (1 << 64) - 1]) | st.integers(0, (1 << 64) - 1)
@@ -20,7 +18,7 @@ _VALUES: dict[int, st.SearchStrategy[Any]] = {
 }
 
 
-def messages(kind: type[M]) -> st.SearchStrategy[M]:
+def messages[M: Message](kind: type[M]) -> st.SearchStrategy[M]:
     """Return a strategy for messages of `kind`, in which each field may be missing."""
     return _contents(kind.DESCRIPTOR).map(lambda fields: kind(**fields))
 

@@ -53,7 +53,7 @@ class Reader:
                 self._write(step)
         assert not pending, "these sections are gone"
 
-    def run(self, commands: str) -> "subprocess.CompletedProcess[bytes]":
+    def run(self, commands: str) -> subprocess.CompletedProcess[bytes]:
         streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
         return subprocess.run(
             [*SHELL, commands], cwd=self.shop, env=self._environment, timeout=self._timeout, **streams

@@ -31,7 +31,7 @@ class Step:
     text: str
     output: str
 
-    def check(self, run: Callable[[], "subprocess.CompletedProcess[bytes]"]) -> None:
+    def check(self, run: Callable[[], subprocess.CompletedProcess[bytes]]) -> None:
         """Call `run`, which runs the commands, and fail unless they end as the page says."""
         exit_code = int(code[1]) if (code := re.search(r"exit code (\d)", self.comment)) else 0
 

@@ -3,14 +3,12 @@
 import asyncio
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
-T = TypeVar("T")
 TIMEOUT = 60.0
 """The default timeout in seconds, long enough for slow machines."""
 
 
-def wait_for(what: str, condition: Callable[[], T], timeout: float = TIMEOUT) -> T:
+def wait_for[T](what: str, condition: Callable[[], T], timeout: float = TIMEOUT) -> T:
     """Call `condition` until it returns a true value, and return this value.
 
     Raises AssertionError after `timeout` seconds, with the description `what` and the last value.
@@ -28,7 +26,7 @@ def wait_for(what: str, condition: Callable[[], T], timeout: float = TIMEOUT) ->
         time.sleep(min(max(now - start, 0.1, min((now - begin) / 20, 0.3)), 1))
 
 
-async def eventually(what: str, condition: Callable[[], T]) -> T:
+async def eventually[T](what: str, condition: Callable[[], T]) -> T:
     """Do the same as `wait_for` without blocking the event loop."""
     end = time.monotonic() + TIMEOUT
     while not (value := condition()):

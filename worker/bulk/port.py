@@ -131,7 +131,7 @@ class BulkPort:
                 _prefer_bbr(sock)
                 try:
                     self._expected[preamble].put_nowait(sock)
-                except (KeyError, asyncio.QueueFull):
+                except KeyError, asyncio.QueueFull:
                     sock.close()
 
 

@@ -387,7 +387,7 @@ async def _message(response: aiohttp.ClientResponse) -> str:
     text = (await response.read()).decode(errors="replace")
     try:
         return without_mount_options(str(json.loads(text)["message"]))
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         return text or f"the Docker Engine responds with status {response.status}"
 
 

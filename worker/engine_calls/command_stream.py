@@ -10,7 +10,7 @@ The engine hides two kinds of loss:
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, suppress
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import aiohttp
 
@@ -29,7 +29,6 @@ _BLOCKED_SECONDS = 0.5
 _ENGINE_BUFFERS = 4 << 20
 """More than the bytes of output that an engine can hold."""
 
-T = TypeVar("T")
 
 log = logger("node.exec")
 
@@ -165,7 +164,7 @@ async def open_command(
         yield await _despite_cancellation(start())
 
 
-async def _despite_cancellation(work: Awaitable[T]) -> T:
+async def _despite_cancellation[T](work: Awaitable[T]) -> T:
     """Return the result of `work`. A cancellation takes effect when it has ended, or after _ENGINE_SECONDS."""
     running = asyncio.ensure_future(work)
     try:

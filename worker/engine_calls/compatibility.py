@@ -127,7 +127,7 @@ def _without_all(path: str) -> str | None:
     try:
         filters = json.loads(parse_qs(query).get("filters", ["{}"])[0])
         values = filters.pop("all", None)
-    except (ValueError, RecursionError, AttributeError, TypeError):
+    except ValueError, RecursionError, AttributeError, TypeError:
         return None  # the engine will report the error
     if values not in (["true"], ["1"], {"true": True}, {"1": True}):
         return None
@@ -151,7 +151,7 @@ def refuse_ignored_limits(container: bytes, engine_version: str) -> None:
     """
     try:
         names = set(_nonempty_fields(_field(_field(json.loads(container), "hostconfig"), "mounts")))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return  # the engine will report the error
     for name, (since, done) in _MOUNT_LIMITS.items():
         if name in names and number(engine_version) < number(since):

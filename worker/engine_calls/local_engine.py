@@ -62,7 +62,7 @@ class LocalEngine:
                 if isinstance(body, bytes) and CREATES_CONTAINER.match(path):
                     refuse_ignored_limits(body, engine_version)
                 response = await client.request(method, f"/v{engine_version}{path}", headers, body)
-            except (aiohttp.ClientError, OSError, TimeoutError, ValueError):
+            except aiohttp.ClientError, OSError, TimeoutError, ValueError:
                 raise EngineGone(self.url) from None
             async with response:
                 yield response
@@ -74,7 +74,7 @@ class LocalEngine:
         try:
             async with asyncio.timeout(seconds), self.request("GET", path, None) as response:
                 return dict(await response.json()) if response.status == 200 else {}
-        except (aiohttp.ClientError, TimeoutError):
+        except aiohttp.ClientError, TimeoutError:
             raise EngineGone(self.url) from None
 
     async def lines(self, path: str, version: str | None) -> AsyncIterator[Any]:

@@ -34,7 +34,7 @@ class NetworkNames:
         try:
             filters = json.loads(parameters.get("filters", ["{}"])[0])
             wanted = list(filters["network"])
-        except (ValueError, RecursionError, KeyError, TypeError):
+        except ValueError, RecursionError, KeyError, TypeError:
             return path  # there is no such filter, or it is malformed and the engine will report that
         names = {ref: name for name, known in self._by_engine_name.items() for ref in (known.id, known.settings.name)}
         if not names.keys() & set(wanted):

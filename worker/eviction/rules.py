@@ -43,7 +43,7 @@ class Reading:
     def is_tight(self) -> bool:
         return self.available + self.swap_free < _TIGHT * self.total
 
-    def differs_from(self, other: "Reading") -> bool:
+    def differs_from(self, other: Reading) -> bool:
         return abs(self.used - other.used) >= _CHANGE * self.total
 
 

@@ -79,7 +79,7 @@ class Controller(Protocol):
         """Remove the container if it exists, even if it is running."""
         ...
 
-    def logs(self, options: LogOptions) -> AsyncGenerator[LogBlock, None]:
+    def logs(self, options: LogOptions) -> AsyncGenerator[LogBlock]:
         """Yield the container's output in batches. With `options.follow`, wait for the container to start first."""
         ...
 

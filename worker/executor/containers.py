@@ -40,7 +40,7 @@ class StartError(TaskError):
         self.exit_code = exit_code
 
 
-def _future() -> "asyncio.Future[Any]":
+def _future() -> asyncio.Future[Any]:
     return asyncio.get_running_loop().create_future()
 
 
@@ -53,15 +53,15 @@ class Container:
     started: bool = False
     stopped: bool = False
     """Whether pyswarm has shut down the task, possibly before the container was started."""
-    ended: "asyncio.Future[int | None]" = field(default_factory=_future)
+    ended: asyncio.Future[int | None] = field(default_factory=_future)
     """Result: the exit code, or None if the container was removed before its exit code was read."""
     ended_with_host: bool = False
     """Whether the container ended because its host lost power or was restarted."""
     was_signalled: bool = False
     """Whether the backend has sent it a signal, as for a stop, `docker kill` or before the engine's own stop."""
-    healthy: "asyncio.Future[None]" = field(default_factory=_future)
+    healthy: asyncio.Future[None] = field(default_factory=_future)
     """Done once a health check has succeeded, or once a container without a health check runs."""
-    unhealthy: "asyncio.Future[None]" = field(default_factory=_future)
+    unhealthy: asyncio.Future[None] = field(default_factory=_future)
     """Done once enough health checks have failed. The container is then stopped, even if it becomes healthy again,
     unless its service has a quorum, or it is converting its data."""
     is_healthy: bool = False
@@ -239,7 +239,7 @@ class Containers(Protocol):
         """Return the task's error, from `unhealthy_error`."""
         ...
 
-    def logs(self, container: Container, task: Task, options: LogOptions) -> AsyncGenerator[LogBlock, None]:
+    def logs(self, container: Container, task: Task, options: LogOptions) -> AsyncGenerator[LogBlock]:
         """Yield the container's output in batches. With `options.follow`, continue until the container has ended."""
         ...
 

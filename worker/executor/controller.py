@@ -282,7 +282,7 @@ class ContainerController:
             self._shared.hooks.forget(self._task.id)
         await self._remove_files()
 
-    async def logs(self, options: LogOptions) -> AsyncGenerator[LogBlock, None]:
+    async def logs(self, options: LogOptions) -> AsyncGenerator[LogBlock]:
         container = await self._find()
         if options.follow and not (container is not None and container.started):
             await self._started.wait()
@@ -375,7 +375,7 @@ class ContainerController:
             age = (time.time_ns() - self._task.status.started_at) / SECOND if self._task.status.started_at else 0.0
             await check.watch(known, age, report)
 
-    async def _while_healthy(self, container: Container, *ends: "asyncio.Future[Any]") -> None:
+    async def _while_healthy(self, container: Container, *ends: asyncio.Future[Any]) -> None:
         """Wait for the first of `ends`, or until the container is unhealthy. For a member, only report its health."""
         if not self._is_member:
             await asyncio.wait((container.unhealthy, *ends), return_when=FIRST_COMPLETED)

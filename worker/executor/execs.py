@@ -33,7 +33,7 @@ class Execs(Protocol):
         """Prepare the command, and return an id for the other calls."""
         ...
 
-    def start(self, exec_id: str) -> AsyncGenerator[tuple[int, bytes], None]:
+    def start(self, exec_id: str) -> AsyncGenerator[tuple[int, bytes]]:
         """Start the command, and yield its output until its end, as pairs of a stream (see `log_frames`) and data.
 
         A command starts at most once, also across restarts of the daemon. It continues if the caller stops reading.

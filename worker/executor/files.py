@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from core.files import make_private_folder
 from core.ids import is_id
@@ -22,7 +22,6 @@ from worker.executor import tmpfs
 from worker.executor.secrets_and_configs import SecretsAndConfigs
 from worker.task_errors import TaskError
 
-T = TypeVar("T")
 Expand = Callable[[SecretOrConfig, Mapping[SecretOrConfigKey, SecretOrConfig]], Awaitable[bytes]]
 """Expands a secret or config that is a template, given all secrets and configs of the task."""
 FindRoot = Callable[[], Awaitable[tuple[int, int]]]
@@ -123,7 +122,7 @@ class TaskFiles:
             raise TaskError(f"invalid task id {task_id!r}")
         return self._folder / task_id
 
-    async def _run(self, work: Callable[..., T], *arguments: Any) -> T:
+    async def _run[T](self, work: Callable[..., T], *arguments: Any) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._thread, work, *arguments)
 
 

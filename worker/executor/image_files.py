@@ -240,5 +240,5 @@ def _read(path: Path) -> _Record | None:
     """Return None if the record is missing or damaged."""
     try:
         return _Record(**json.loads(path.read_bytes()))
-    except (FileNotFoundError, ValueError, TypeError):
+    except FileNotFoundError, ValueError, TypeError:
         return None

@@ -24,7 +24,7 @@ class Pulls:
             raise TaskError(f"image {image} is not on this node and cannot be pulled: {error}") from error
 
 
-def ignore_error(job: "asyncio.Task[object]") -> None:
+def ignore_error(job: asyncio.Task[object]) -> None:
     """Read the error of `job`, because asyncio logs each error that was not read."""
     if not job.cancelled():
         job.exception()

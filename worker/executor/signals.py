@@ -57,7 +57,7 @@ async def handles_stop(status: ContainerStatus | None, delay: float) -> bool:
     await asyncio.sleep(delay)
     try:
         return status is not None and _is_in_mask(status.pid, "SigCgt", _stop_signal_of(status))
-    except (OSError, TaskError):
+    except OSError, TaskError:
         return False
 
 

@@ -123,7 +123,7 @@ class _Watch:
         try:
             since = max(after, await asyncio.to_thread(_started_at, self._pid))
             folder = await self._volumes.folder()
-        except (OSError, VolumeError):  # the process has ended, or the engine does not respond
+        except OSError, VolumeError:  # the process has ended, or the engine does not respond
             return False
         for path in (*(folder.path / name / "_data" for name in self._names), *self._folders):
             if await asyncio.to_thread(has_write_since, path, since):

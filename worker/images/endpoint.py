@@ -48,7 +48,7 @@ class Pull:
     image: str
     """The name that the engine must pull."""
     registry_auth: str = field(repr=False)
-    failure: "asyncio.Future[PyswarmError]"
+    failure: asyncio.Future[PyswarmError]
     """Set when a blob cannot be served. The engine would retry for a minute, and then report only an early end."""
 
 

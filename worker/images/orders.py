@@ -2,11 +2,8 @@
 
 import asyncio
 from collections.abc import Callable, Collection
-from typing import TypeVar
 
 from core.model import ImageOrder, ImageOrders
-
-T = TypeVar("T")
 
 
 class Orders:
@@ -49,7 +46,7 @@ class Orders:
         order = self.get(image_id)
         return order if order is not None and order.held_since else None
 
-    async def until(self, find: Callable[[], T | None]) -> T:
+    async def until[T](self, find: Callable[[], T | None]) -> T:
         """Return the first result of `find` that is not None. It is called again after each change."""
         while (found := find()) is None:
             await self._changed.wait()

@@ -76,7 +76,7 @@ class Peers:
                     raise PermissionDenied("it has the certificate of another node")
                 with self._arrivals.of(blob.digest) as arrival:
                     await self._in_thread(sock, lambda: self._download(sock, request, blob, arrival))
-            except (Busy, ResourceExhausted):
+            except Busy, ResourceExhausted:
                 raise
             except PyswarmError as error:
                 raise Unavailable(f"{self._port.describe(peer)}: {error.message}") from None
@@ -234,7 +234,7 @@ def _read_request(sock: ssl.SSLSocket) -> Message:
         line = stream.readline(_LONGEST_LINE)
     try:
         return dict(unpack(line))
-    except (ValueError, TypeError, KeyError):
+    except ValueError, TypeError, KeyError:
         raise InvalidArgument("the request is malformed") from None
 
 

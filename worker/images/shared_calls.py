@@ -3,12 +3,10 @@
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Coroutine, Hashable
-from typing import Any, Generic, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
-class SharedCalls(Generic[T]):
+class SharedCalls[T]:
     def __init__(self) -> None:
         self._runs: dict[Hashable, asyncio.Task[T]] = {}
         self._callers: Counter[Hashable] = Counter()

@@ -102,7 +102,7 @@ class SyncedLayers:
         present = await self._store.layers()
         try:
             boot, synced = json.loads(self._file.read_bytes())
-        except (FileNotFoundError, ValueError):  # the node is new, or had an earlier version
+        except FileNotFoundError, ValueError:  # the node is new, or had an earlier version
             boot, synced = self._boot, ()
         self._synced = present.intersection(synced)
         if boot != self._boot and (unsynced := present - self._synced):

@@ -4,16 +4,14 @@ import os
 import threading
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
 
 from core import libc
 from core.errors import FailedPrecondition
 
-T = TypeVar("T")
 _NETWORK_NAMESPACE = 0x40000000  # CLONE_NEWNET
 
 
-def call_inside(pid: int, function: Callable[[], T]) -> T:
+def call_inside[T](pid: int, function: Callable[[], T]) -> T:
     """Return the result of `function`, or raise its exception.
 
     Raises FailedPrecondition if the container's process `pid` has ended.
@@ -21,7 +19,7 @@ def call_inside(pid: int, function: Callable[[], T]) -> T:
     return call_in(Path(f"/proc/{pid}/ns/net"), function, "the container's network")
 
 
-def call_in(namespace: Path, function: Callable[[], T], title: str) -> T:
+def call_in[T](namespace: Path, function: Callable[[], T], title: str) -> T:
     """Return the result of `function`, or raise its exception. Raises FailedPrecondition if `namespace` is missing."""
 
     def call() -> T:
@@ -41,7 +39,7 @@ def new_namespace() -> int:
     return _in_new_thread(create)
 
 
-def _in_new_thread(function: Callable[[], T]) -> T:
+def _in_new_thread[T](function: Callable[[], T]) -> T:
     """Call `function` in a new thread, because a thread that has entered a namespace stays there."""
     results: list[T] = []
     errors: list[Exception] = []

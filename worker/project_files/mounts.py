@@ -8,7 +8,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager, context
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from core.docker.file_versions import Listing, is_only_data, read_listing
 from core.docker.images import split_reference
@@ -30,7 +30,6 @@ from worker.volumes.engine import VOLUME_LABEL, EngineUnavailable
 from worker.volumes.interfaces import VolumeError
 from worker.volumes.storage import LocalStorage
 
-T = TypeVar("T")
 Root = tuple[int, int]
 """The user id and group id that root in a container has on the host."""
 Fetch = Callable[[str], AbstractAsyncContextManager[BlobStore]]
@@ -228,7 +227,7 @@ class ProjectFiles:
             except OSError as error:
                 log.warning("cannot remove a task's files of its project", error=str(error))
 
-    async def _run(self, work: Callable[..., T], *arguments: Any) -> T:
+    async def _run[T](self, work: Callable[..., T], *arguments: Any) -> T:
         """Run `work` in the thread. A cancelled call waits for its end, because the caller then deletes its files."""
         future = asyncio.get_running_loop().run_in_executor(self._thread, work, *arguments)
         try:

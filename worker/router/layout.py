@@ -121,7 +121,7 @@ class _Guards(NamedTuple):
     rate: str = ""
     """In the form of `_Target.rate`."""
 
-    def or_else(self, other: "_Guards") -> "_Guards":
+    def or_else(self, other: _Guards) -> _Guards:
         """Return these guards, and those of `other` for each kind that is missing."""
         return _Guards(self.allow or other.allow, self.password or other.password, self.rate or other.rate)
 

@@ -32,7 +32,7 @@ class Tally(NamedTuple):
     def failed_share(self) -> float:
         return max(0, self.started - self.succeeded) / max(1, self.started)
 
-    def plus(self, other: "Tally", sign: int = 1) -> "Tally":
+    def plus(self, other: Tally, sign: int = 1) -> Tally:
         return Tally(self.started + sign * other.started, self.succeeded + sign * other.succeeded)
 
 

@@ -69,7 +69,7 @@ class Process:
         self.avoidance = Avoidance()
 
     @classmethod
-    async def connect(cls, task_folder: Path) -> "Process":
+    async def connect(cls, task_folder: Path) -> Process:
         """Connect to the newest worker."""
         process = cls(*await folder.connect(task_folder / config.WORKER_SOCKET))
         try:

@@ -14,7 +14,7 @@ from core.model import ContainerStatus
 from worker.router.proxy import Proxy
 
 
-async def supervise(proxy: Proxy, task_id: str, router: ContainerStatus, ended: "asyncio.Future[Any]") -> str:
+async def supervise(proxy: Proxy, task_id: str, router: ContainerStatus, ended: asyncio.Future[Any]) -> str:
     """Wait until the container has ended. Return why it was killed; empty if it was not."""
     protect_from_oom_killer(router.pid)
     await asyncio.to_thread(reserve_for_router, router.pid, router.container_id)

@@ -62,14 +62,14 @@ class Connections:
                 raise DeadlineExceeded(f"the manager did not answer within {timeouts.connection:g} s")
             yield connection
             keep = True
-        except (NotLeader, Unavailable, DeadlineExceeded):
+        except NotLeader, Unavailable, DeadlineExceeded:
             # The manager may be busy, or be elected soon. A new connection would cost it even more time.
             keep = True
             raise
         finally:
             await self._give_back(connection, keep)
 
-    async def _take(self, addr: str, timeouts: Timeouts) -> "_Connection":
+    async def _take(self, addr: str, timeouts: Timeouts) -> _Connection:
         """Return a spare connection if there is a suitable one, else a new one."""
         spare = self._spare.pop(addr, None)
         if spare is not None:
@@ -78,7 +78,7 @@ class Connections:
             await spare.close()
         return _Connection(self._channel, addr, timeouts, self._round)
 
-    async def _give_back(self, connection: "_Connection", keep: bool) -> None:
+    async def _give_back(self, connection: _Connection, keep: bool) -> None:
         """Keep the connection for a later session, or close it."""
         is_current = connection.round == self._round and connection.addr not in self._spare
         if keep and is_current and not connection.has_failed:

@@ -127,7 +127,7 @@ class Standbys:
     def _close(self, addr: str) -> None:
         self._standbys.pop(addr).holder.cancel()
 
-    async def _hold(self, addr: str, standby: "_Standby") -> None:
+    async def _hold(self, addr: str, standby: _Standby) -> None:
         """Hold the connection until the standby session is refused, or the session that continues it has ended."""
         try:
             async with self._connect(addr, standby.timeouts) as dispatcher, standby.opened(dispatcher):
@@ -151,7 +151,7 @@ class Standbys:
 class _Standby:
     """One standby session. It implements `Dispatcher` and `Stream` for the session that continues it."""
 
-    holder: "asyncio.Task[None]"
+    holder: asyncio.Task[None]
 
     def __init__(self, timeouts: Timeouts) -> None:
         self.timeouts = timeouts
@@ -188,7 +188,7 @@ class _Standby:
         term: int = response.result().welcome.term
         return term
 
-    def Session(self) -> "_Standby":
+    def Session(self) -> _Standby:
         return self
 
     def PublishLogs(self, requests: AsyncIterable[pb.PublishLogsRequest]) -> Awaitable[pb.PublishLogsResponse]:

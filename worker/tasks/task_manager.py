@@ -305,7 +305,7 @@ class TaskManager:
                 return
 
 
-def _current_task() -> "asyncio.Task[object]":
+def _current_task() -> asyncio.Task[object]:
     task = asyncio.current_task()
     assert task is not None
     return task

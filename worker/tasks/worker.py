@@ -199,13 +199,13 @@ class Worker:
         finally:
             self._sweeper = None
 
-    def _spawn(self, work: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         job = asyncio.create_task(work)
         self._background.add(job)
         job.add_done_callback(self._finished)
         return job
 
-    def _finished(self, job: "asyncio.Task[None]") -> None:
+    def _finished(self, job: asyncio.Task[None]) -> None:
         self._background.discard(job)
         if not job.cancelled() and (error := job.exception()) is not None:
             log.error(

@@ -228,7 +228,7 @@ class Backups:
             at = await (self._from_standby if job.snapshot == STANDBY else self._from_backup)(job, folder, report)
             (folder / _JOB_FILE).write_text(job.id)
             await self._storage.complete(job.name, INCOMING, at)
-        except (VolumeError, OSError, asyncio.CancelledError):
+        except VolumeError, OSError, asyncio.CancelledError:
             await self._storage.delete_copy(job.name, INCOMING)
             raise
         return folder

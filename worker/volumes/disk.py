@@ -416,7 +416,7 @@ def _read(path: Path) -> dict[str, Any]:
     """Return the JSON object in the file; empty if the file is missing or damaged."""
     try:
         fields = json.loads(path.read_bytes())
-    except (FileNotFoundError, NotADirectoryError, ValueError):
+    except FileNotFoundError, NotADirectoryError, ValueError:
         return {}
     return fields if isinstance(fields, dict) else {}
 
@@ -428,7 +428,7 @@ def _write(path: Path, fields: Mapping[str, Any]) -> None:
 def _entries(folder: Path) -> list[str]:
     try:
         return sorted(os.listdir(folder))
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return []
 
 
@@ -437,7 +437,7 @@ def _is_folder(path: Path) -> bool:
     try:
         with os.scandir(path.parent) as entries:
             return any(entry.name == path.name and entry.is_dir() for entry in entries)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return False
 
 

@@ -3,7 +3,6 @@
 import time
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import replace
-from typing import TypeVar
 
 from core.logs import logger
 from core.settings.retention import History, Retention, expired_together
@@ -11,7 +10,6 @@ from worker.volumes.restic import Repository, ResticError
 from worker.volumes.restic_output import Fault
 
 Retentions = Mapping[Repository, Retention]
-T = TypeVar("T")
 
 log = logger("worker.volumes")
 
@@ -28,7 +26,7 @@ async def apply_retention(retentions: Retentions) -> str:
     return ""
 
 
-async def making_room(retentions: Retentions, store: Callable[[], Awaitable[T]], new_ids: Collection[str] = ()) -> T:
+async def making_room[T](retentions: Retentions, store: Callable[[], Awaitable[T]], new_ids: Collection[str] = ()) -> T:
     """Call `store`. If the target is full, delete the expired snapshots and the partial upload, and try again.
 
     There is one more attempt, and only if a snapshot has expired. `new_ids` are the snapshots that the same run has

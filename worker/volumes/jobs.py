@@ -21,7 +21,7 @@ class _Run:
     status: VolumeJobStatus
     """The status to report."""
     latest: VolumeJobStatus
-    task: "asyncio.Task[None]"
+    task: asyncio.Task[None]
 
 
 class Jobs:
@@ -97,7 +97,7 @@ class Jobs:
             result = VolumeJobStatus(error=f"internal error ({type(error).__name__}); see the node's log")
         run.latest = replace(result, id=job.id, is_done=True, pause=run.latest.pause)
 
-    def _finished(self, task: "asyncio.Task[None]", job: VolumeJob) -> None:
+    def _finished(self, task: asyncio.Task[None], job: VolumeJob) -> None:
         self._stopping.pop(task, None)
         self.used_at[job.name] = self._clock.now()
         self._on_end()

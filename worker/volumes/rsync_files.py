@@ -83,7 +83,7 @@ def files(folder: Path) -> Iterator[tuple[bytes, os.stat_result]]:
             for entry in entries:
                 try:
                     status = entry.stat(follow_symlinks=False)
-                except (FileNotFoundError, NotADirectoryError):
+                except FileNotFoundError, NotADirectoryError:
                     continue
                 if stat.S_ISDIR(status.st_mode):
                     pending.append(entry.path)

@@ -63,7 +63,7 @@ class Source:
         sending = asyncio.create_task(asyncio.to_thread(rsync_blocks.send, ours, rsync_jail.SOURCE, files))
         try:
             await self._destination.update(theirs, files)
-        except (OSError, Unavailable):
+        except OSError, Unavailable:
             with suppress(ConnectionError):
                 await sending  # its error may be the cause
             raise

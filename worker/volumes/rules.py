@@ -20,7 +20,7 @@ class Marker(NamedTuple):
     generation: int = 0
 
     @classmethod
-    def of(cls, item: VolumeHome | VolumeClaim) -> "Marker":
+    def of(cls, item: VolumeHome | VolumeClaim) -> Marker:
         return cls(item.volume_id, item.generation)
 
 

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mappin
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager, contextmanager, suppress
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 from weakref import WeakValueDictionary
 
 from core.clock import Clock
@@ -22,8 +22,6 @@ from worker.volumes.engine import EngineVolume, VolumeEngine, VolumesFolder, vol
 from worker.volumes.interfaces import VolumeError
 from worker.volumes.rules import KEEP_TIME, Copy, Marker, Step
 from worker.volumes.unnamed import EngineWithUnnamed
-
-T = TypeVar("T")
 
 
 class Found(NamedTuple):
@@ -208,7 +206,7 @@ class LocalStorage:
         if errors:
             raise errors[0]
 
-    async def on_disk(self, work: Callable[[Disk], T]) -> T:
+    async def on_disk[T](self, work: Callable[[Disk], T]) -> T:
         """Return the result of `work`, which runs in a thread."""
         folder = await self.engine.folder()
 
@@ -223,7 +221,7 @@ class LocalStorage:
             # The names of files would differ in each attempt, and each new message is a write to the Raft log.
             raise VolumeError(f"{error.strerror}; check {folder.path}, its mounts and its free space") from error
 
-    async def change(self, work: Callable[[Disk], T]) -> T:
+    async def change[T](self, work: Callable[[Disk], T]) -> T:
         """Like `on_disk`, but cause a new report."""
         try:
             return await self.on_disk(work)

@@ -31,7 +31,7 @@ def has_files(folder: Path, since: Since | None = None, ignored: Collection[str]
                         unread.append(entry.path)
                     elif _is_file(entry, since) and not any(fnmatch(entry.name, name) for name in ignored):
                         return True
-        except (FileNotFoundError, NotADirectoryError):  # the program has removed it meanwhile
+        except FileNotFoundError, NotADirectoryError:  # the program has removed it meanwhile
             continue
     return False
 

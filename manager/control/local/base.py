@@ -3,7 +3,6 @@
 import asyncio
 import hashlib
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
-from typing import TypeVar
 
 from core.clock import Clock
 from core.errors import InvalidArgument, NotFound
@@ -11,10 +10,10 @@ from core.ids import ID_LENGTH, base36
 from core.model import (
     LogBlock,
     LogOptions,
+    StoreObject,
 )
 from core.model.autoscale import AutoscaleStatus
 from core.model.traffic import NO_REPORTS, RoutingStatus
-from manager.control.api import K
 from manager.control.explain import Scratch
 from manager.diagnosis.counts import KnownCounts
 from manager.diagnosis.known import KnownFindings
@@ -29,8 +28,7 @@ from raft import Member
 
 MAX_REQUEST_ID = 64
 
-S = TypeVar("S")
-Logs = Callable[[Sequence[str], Sequence[str], LogOptions], AsyncGenerator[LogBlock, None]]
+Logs = Callable[[Sequence[str], Sequence[str], LogOptions], AsyncGenerator[LogBlock]]
 """Yields log lines for (service ids, task ids, options)."""
 Invite = Callable[[str, streams_pb2.StreamInvitation], None]
 """Sends an invitation to a node. The first argument is the node's id. Raises the errors of
@@ -78,14 +76,14 @@ class ControlBase:
         self._port_errors = PortErrors(store)
         self._watches = watches or Watches(store)
 
-    async def _run_on_copy(self, compute: Callable[[Scratch], S]) -> S:
+    async def _run_on_copy[S](self, compute: Callable[[Scratch], S]) -> S:
         """Return the result of `compute` for a copy of the store. It runs in a thread, because it may take long."""
         copy = self._store.copy()
         now = self._clock.now()
         suspects = frozenset(node.id for node in self._store.nodes() if self._is_suspect(node.id))
         return await asyncio.to_thread(lambda: compute(Scratch(copy(), suspects, now)))
 
-    def _written(self, kind: type[K], item_id: str) -> K:
+    def _written[K: StoreObject](self, kind: type[K], item_id: str) -> K:
         """Return an object that was just written. Raises NotFound if it has been removed since."""
         item = self._store.get(kind, item_id)
         if item is None:
@@ -93,7 +91,7 @@ class ControlBase:
         return item
 
 
-async def in_steps(items: Sequence[S], size: int) -> AsyncGenerator[Sequence[S], None]:
+async def in_steps[S](items: Sequence[S], size: int) -> AsyncGenerator[Sequence[S]]:
     """Yield `items` in parts, so that other tasks of the event loop, such as heartbeats, can run in between."""
     for start in range(0, len(items), size):
         if start:

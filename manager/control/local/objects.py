@@ -5,7 +5,7 @@ from core.model import (
     StoreObject,
     Task,
 )
-from manager.control.api import Filters, K, State
+from manager.control.api import Filters, State
 from manager.control.kinds import CONTROLLED, select, writes_of
 from manager.control.local.base import ControlBase, id_for, in_steps
 from manager.state.store import STORED, Kind, lookup
@@ -18,7 +18,7 @@ class ObjectCalls(ControlBase):
         await self._read_barrier()
         return State(self._store, self._clock.now())
 
-    async def list_objects(self, kind: type[K], filters: Filters) -> list[K]:
+    async def list_objects[K: StoreObject](self, kind: type[K], filters: Filters) -> list[K]:
         await self._read_barrier()
         found, matches = select(self._store, kind, filters)
         if matches is not None:
@@ -29,7 +29,7 @@ class ObjectCalls(ControlBase):
         public = CONTROLLED[kind].public
         return found if public is None else list(map(public, found))
 
-    async def get_object(self, kind: type[K], ref: str) -> K:
+    async def get_object[K: StoreObject](self, kind: type[K], ref: str) -> K:
         await self._read_barrier()
         found = lookup(self._store, kind, ref)
         public = CONTROLLED[kind].public

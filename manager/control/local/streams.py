@@ -27,12 +27,12 @@ class StreamCalls(ControlBase):
     async def complete_since(self, selectors: Sequence[Selector]) -> int:
         return self._watches.complete_since(selectors)
 
-    def watch(self, selectors: Sequence[Selector], after: int | None = None) -> AsyncGenerator[Changes, None]:
+    def watch(self, selectors: Sequence[Selector], after: int | None = None) -> AsyncGenerator[Changes]:
         return self._watches.follow(selectors, after)
 
     async def logs(
         self, service_refs: Sequence[str], task_refs: Sequence[str], options: LogOptions
-    ) -> AsyncGenerator[LogBlock, None]:
+    ) -> AsyncGenerator[LogBlock]:
         await self._read_barrier()
         service_ids = [find_service(self._store, ref).id for ref in service_refs]
         task_ids = [lookup(self._store, Task, ref).id for ref in task_refs]

@@ -72,4 +72,4 @@ class Rounds:
 
 
 def _are_same(some: Sequence[StoreObject], others: Sequence[StoreObject]) -> bool:
-    return len(some) == len(others) and all(map(is_, some, others))
+    return len(some) == len(others) and all(map(is_, some, others, strict=False))

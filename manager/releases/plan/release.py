@@ -10,7 +10,8 @@ from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotF
 from core.host_addresses import is_loopback
 from core.known_software import is_database_port
 from core.model import DependencyCondition, Release, ReleasedService, ReleaseRequest, ReleaseWatch, Service, ServiceSpec
-from core.model.secrets_and_configs import R, key_of, name_of, noun_of, references_of, referring_to
+from core.model.container import ConfigReference, SecretReference
+from core.model.secrets_and_configs import key_of, name_of, noun_of, references_of, referring_to
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, FOR_DATA, Action, Revert, Spared, State
 from core.settings.service import settings_of, with_kept_replicas
@@ -299,7 +300,7 @@ def _as_stored(view: View, spec: ServiceSpec, service: Service | None) -> Servic
     return with_credentials(spec, own.registry_auth, current, view)
 
 
-def _with_id(view: View, reference: R) -> R:
+def _with_id[R: (SecretReference, ConfigReference)](view: View, reference: R) -> R:
     kind, name = key_of(reference)[0], name_of(reference)
     if (found := view.named(kind, name)) is None:
         raise InvalidArgument(f"{noun_of(kind)} not found: {name}")

@@ -62,7 +62,7 @@ class RouteWatch:
         if now < self._warm_up_until and self._warms_up(now):
             self._repeats_until = now + self._duration
             return None
-        excuses = self._excuses = Excuses(*map(max, self._excuses, excuses))
+        excuses = self._excuses = Excuses(*map(max, self._excuses, excuses, strict=False))
         excused_until = max(excuses)
         verdict = self._judge_since(excused_until, now)
         if excused_until > self._begins_at and not verdict.broken:

@@ -117,7 +117,7 @@ def _blocks(name: str, data: bytes) -> Iterator[tuple[str, bytes]]:
             raise InvalidArgument(f"the private key in {name} is encrypted: decrypt it with `openssl pkey -in FILE`")
         try:
             decoded = base64.b64decode("".join(body.split()), validate=True) if end else b""
-        except (binascii.Error, ValueError):
+        except binascii.Error, ValueError:
             decoded = b""
         if not decoded:
             raise _damaged(name, f"the block {label}")
@@ -139,7 +139,7 @@ def _key(name: str, data: bytes) -> SigningKey:
     try:
         # The library's tests for primes would block the leader for up to seconds.
         key = load_der_private_key(data, password=None, unsafe_skip_rsa_key_validation=True)
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         raise _damaged(name, "the private key") from None
     if isinstance(key, ec.EllipticCurvePrivateKey) and isinstance(key.curve, _CURVES):
         return key

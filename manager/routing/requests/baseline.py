@@ -36,7 +36,7 @@ class Outcomes:
     def __len__(self) -> int:
         return len(self.codes)
 
-    def after(self, request: SampledRequest, is_repeat: bool = False) -> "Outcomes":
+    def after(self, request: SampledRequest, is_repeat: bool = False) -> Outcomes:
         """Return the outcomes with one more. With `is_repeat`, it takes the place of the latest one."""
         has_worked = request.outcome in _WORKING
         code = bytes([_SLOW if has_worked and request.waited > PATIENCE else request.outcome])
@@ -48,7 +48,7 @@ class Outcomes:
             latest = latest[1 - _LATEST[-1] :] + code
         return Outcomes(self.codes[1 - _KEPT :] + code, self.successes + has_worked, latest, second)
 
-    def at_best(self) -> "Outcomes":
+    def at_best(self) -> Outcomes:
         """Return only the successes. If failures have displaced them all, one stands for them."""
         codes = self.codes.translate(None, _NO_SUCCESS) or bytes([RequestOutcome.SUCCESS]) * min(1, self.successes)
         return Outcomes(codes, self.successes)
@@ -78,7 +78,7 @@ class Baseline:
         self._urls: dict[int, None] = {}
         """Those that have worked, in the same order."""
 
-    def copy(self) -> "Baseline":
+    def copy(self) -> Baseline:
         """Return a copy for later requests, without the route's latest outcomes. Old ones show no present outage."""
         copy = Baseline()
         copy.all_paths = self.all_paths

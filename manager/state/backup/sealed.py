@@ -87,7 +87,7 @@ def _read_header(file: BinaryIO) -> bytes:
 def _open(aead: AESGCM, number: int, last: bool, sealed: bytes, header: bytes) -> bytes:
     try:
         return aead.decrypt(_nonce(number, last), sealed, header)
-    except (InvalidTag, ValueError):
+    except InvalidTag, ValueError:
         if number == 0:
             reason = "the passphrase is wrong, or the backup is damaged or truncated at its beginning"
             raise WrongPassphrase(reason) from None

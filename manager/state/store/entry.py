@@ -85,7 +85,7 @@ def read_task(message: model_pb2.Task, specs: Mapping[SpecKey, TaskSpec]) -> Tas
     )
 
 
-def _decode_change(change: store_pb2.Change, specs: "_Specs") -> Change:
+def _decode_change(change: store_pb2.Change, specs: _Specs) -> Change:
     kind = EventKind(change.kind)
     field = change.WhichOneof("object")
     if field == "task":

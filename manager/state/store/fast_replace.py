@@ -3,14 +3,12 @@
 from collections.abc import Mapping
 from dataclasses import fields
 from functools import cache
-from typing import Any, TypeVar
+from typing import Any
 
 from core.model import StoreObject
 
-T = TypeVar("T", bound=StoreObject)
 
-
-def changed(item: T, **values: object) -> T:
+def changed[T: StoreObject](item: T, **values: object) -> T:
     """Return a copy of `item` with the given fields changed."""
     kind: Any = type(item)
     copies, setters = _slots(kind)

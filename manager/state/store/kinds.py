@@ -6,7 +6,7 @@ CONTRIBUTING.md lists the steps for a new kind.
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from operator import attrgetter
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from core.docker.images import images_of, reference_of
 from core.model import (
@@ -45,14 +45,13 @@ from core.settings.unnamed_volumes import owner_of
 from manager.state.store.fast_replace import changed
 
 Kind = type[StoreObject]
-T = TypeVar("T", bound=StoreObject)
 
 TEMPLATED = "{{"
 """In the index `volume` of services, this key stands for all names with templates."""
 
 
 @dataclass(frozen=True)
-class StoredKind(Generic[T]):
+class StoredKind[T: StoreObject]:
     kind: type[T]
     key: str
     """The name of the field in proto/store.proto that holds an object of this kind."""

@@ -1,7 +1,7 @@
 """Search for objects by a user's reference."""
 
 from collections.abc import Iterable
-from typing import Any, TypeVar
+from typing import Any
 
 from core.errors import InvalidArgument, NotFound
 from core.model import Node, StoreObject, Task
@@ -9,12 +9,11 @@ from core.words import shortened
 from manager.state.store.kinds import STORED
 from manager.state.store.view import View
 
-T = TypeVar("T", bound=StoreObject)
 _LONGEST_LIST = 300
 """In bytes."""
 
 
-def lookup(view: View, kind: type[T], ref: str) -> T:
+def lookup[T: StoreObject](view: View, kind: type[T], ref: str) -> T:
     """Return the object with this id, name or unambiguous prefix of an id, in this order.
 
     Raise NotFound for an unknown reference, and InvalidArgument for an ambiguous one.
@@ -29,7 +28,7 @@ def lookup(view: View, kind: type[T], ref: str) -> T:
     return by_prefix(kind, (item for item in candidates if not stored.is_removed(item)), ref)
 
 
-def by_prefix(kind: type[T], candidates: Iterable[T], ref: str) -> T:
+def by_prefix[T: StoreObject](kind: type[T], candidates: Iterable[T], ref: str) -> T:
     """Return the only one of `candidates`, whose ids begin with `ref`. Raise the errors of `lookup`."""
     found = _single(kind, candidates, ref) if ref else None
     if found is None:
@@ -48,7 +47,7 @@ def _with_name(view: View, kind: type[Any], name: str) -> list[Any]:
     return [named] if named is not None else []
 
 
-def _single(kind: type[T], candidates: Iterable[T], ref: str) -> T | None:
+def _single[T: StoreObject](kind: type[T], candidates: Iterable[T], ref: str) -> T | None:
     found = list(candidates)
     if len(found) > 1:
         # A machine that has joined again has two entries with one name, which differ by their state.

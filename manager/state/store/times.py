@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from dataclasses import fields, is_dataclass, replace
 from functools import cache
-from typing import Any, NamedTuple, TypeVar, get_args, get_type_hints
+from typing import Any, NamedTuple, get_args, get_type_hints
 
 from core.model import (
     Cluster,
@@ -30,8 +30,6 @@ from core.model.notifiers import Alert
 from core.model.releases import Expiry, ReleaseMark, ReleaseWatch
 from core.model.routes import Maintenance
 from core.model.status import PoolMove, Trial
-
-T = TypeVar("T")
 
 MOVED: Mapping[type, tuple[str, ...]] = {
     Alert: ("since",),
@@ -72,7 +70,7 @@ class Step(NamedTuple):
     earlier_size: int = 0
 
     @classmethod
-    def to(cls, time: ClusterTime, size: int) -> "Step":
+    def to(cls, time: ClusterTime, size: int) -> Step:
         """Return the step of this size that has led to `time`.
 
         Soon after a cold start, a step corrects the downtime. Earlier times came from another clock, so they move
@@ -87,7 +85,7 @@ class Step(NamedTuple):
         return time and max(1, time + (self.earlier_size if time < self.resumed_at else self.size))
 
 
-def moved(item: T, step: Step) -> T:
+def moved[T](item: T, step: Step) -> T:
     """Return an object of core.model with its times moved."""
     result: T = _moved(item, step)
     return result

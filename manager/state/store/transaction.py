@@ -6,7 +6,7 @@ applied.
 """
 
 from collections.abc import Iterable, Sequence
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from core.codec import dump
 from core.errors import AlreadyExists, FailedPrecondition, NotFound, OutOfSequence
@@ -16,8 +16,6 @@ from manager.state.store.fast_replace import changed
 from manager.state.store.kinds import FIELDS, STORED, Kind, kind_of
 from manager.state.store.tables import Tables, name_of
 from manager.state.store.view import View
-
-T = TypeVar("T", bound=StoreObject)
 
 PENDING = 0
 """The version of an object with uncommitted changes. No stored object has this version."""
@@ -58,7 +56,7 @@ class Transaction(View):
             raise OutOfSequence
         self._replace(old, _pending(item))
 
-    def change(self, item: T, **values: object) -> T:
+    def change[T: StoreObject](self, item: T, **values: object) -> T:
         """Replace the given fields of `item`, and return the new object."""
         old = self._tables.get(kind_of(item), item.id)
         if old is None or old.meta.version != item.meta.version:
@@ -157,7 +155,7 @@ def _first_writes(events: Iterable[Event]) -> dict[tuple[Kind, str], Event]:
     return first
 
 
-def _pending(item: T) -> T:
+def _pending[T: StoreObject](item: T) -> T:
     if item.meta.version == PENDING:
         return item
     return changed(item, meta=_pending_meta(item))

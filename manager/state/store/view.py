@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import chain
-from typing import TypeVar, cast
+from typing import cast
 
 from core.codec import SpecKey
 from core.model import (
@@ -21,8 +21,6 @@ from core.model import (
 )
 from manager.state.store.tables import Slot, Tables
 
-K = TypeVar("K", bound=StoreObject)
-
 
 class View:
     """Reads the objects in `tables`.
@@ -33,21 +31,21 @@ class View:
     def __init__(self, tables: Tables) -> None:
         self._tables = tables
 
-    def get(self, kind: type[K], object_id: str) -> K | None:
-        return cast("K | None", self._tables.get(kind, object_id))
+    def get[K: StoreObject](self, kind: type[K], object_id: str) -> K | None:
+        return cast(K | None, self._tables.get(kind, object_id))
 
-    def named(self, kind: type[K], name: str) -> K | None:
+    def named[K: StoreObject](self, kind: type[K], name: str) -> K | None:
         """Return the object with this unique name."""
         return self.get(kind, self._tables.id_by_name(kind, name))
 
-    def all(self, kind: type[K]) -> list[K]:
+    def all[K: StoreObject](self, kind: type[K]) -> list[K]:
         return self._tables.all(kind)
 
-    def with_id_prefix(self, kind: type[K], prefix: str) -> list[K]:
+    def with_id_prefix[K: StoreObject](self, kind: type[K], prefix: str) -> list[K]:
         """Return the objects whose ids begin with `prefix`."""
         return self._tables.with_id_prefix(kind, prefix)
 
-    def find(self, kind: type[K], index: str, key: str) -> list[K]:
+    def find[K: StoreObject](self, kind: type[K], index: str, key: str) -> list[K]:
         """Return the objects that one of the kind's indexes (see kinds.py) has under `key`, sorted by id."""
         return self._tables.find(kind, index, key)
 

@@ -48,7 +48,7 @@ class LogBroker:
 
     async def logs(
         self, service_ids: Sequence[str], task_ids: Sequence[str], options: LogOptions
-    ) -> AsyncGenerator[LogBlock, None]:
+    ) -> AsyncGenerator[LogBlock]:
         """Yield the lines of these tasks and of all tasks of these services, in batches.
 
         Lines of different tasks are sorted by time, unless they arrive too late (see order.py). Warnings
@@ -82,7 +82,7 @@ class LogBroker:
 
     async def _subscribe(
         self, service_ids: Sequence[str], task_ids: Sequence[str], options: LogOptions
-    ) -> AsyncGenerator[LogBlock, None]:
+    ) -> AsyncGenerator[LogBlock]:
         if not self._leading:
             raise _not_leading()
         subscription = Subscription(

@@ -23,7 +23,7 @@ class _Run(NamedTuple):
     keys: list[int]
     block: LogBlock
 
-    def split(self, index: int) -> tuple["_Run", "_Run"]:
+    def split(self, index: int) -> tuple[_Run, _Run]:
         return _Run(self.keys[:index], self.block.part(0, index)), _Run(self.keys[index:], self.block.part(index))
 
 

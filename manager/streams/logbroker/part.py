@@ -59,7 +59,7 @@ class NodePart:
     def read(self, request: pb.PublishLogsRequest) -> LogBlock:
         """Return the new lines of requested tasks. Raises InvalidArgument if the request is malformed."""
         block = read_block(request.block)
-        block = block.where(list(map(gt, block.timestamps, block.for_sources(self._unwanted_until))))
+        block = block.where(list(map(gt, block.timestamps, block.for_sources(self._unwanted_until), strict=False)))
         sort_keys(block, self._newest)  # only to update the times
         return replace(block, sources=block.for_sources(self._with_known_ids))
 

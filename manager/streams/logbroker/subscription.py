@@ -126,7 +126,7 @@ class Subscription:
         self._request([item for item in changed if isinstance(item, Task) and self._is_requested(item)])
         self._buffer.changed.set()
 
-    async def lines(self) -> AsyncGenerator[LogBlock, None]:
+    async def lines(self) -> AsyncGenerator[LogBlock]:
         """Yield the lines in batches, then the warnings.
 
         Raises the error that was passed to `fail`. Without `follow`, raises Unavailable at the end if a node was asked

@@ -105,7 +105,7 @@ class History:
         """Return the time (ns) since which all changes are kept; NEVER if nothing changed after a restored snapshot."""
         return max([self._begins_at, *(ring.complete_since for ring in self._rings_of(kinds, with_runs))])
 
-    def _rings_of(self, kinds: Iterable[Kind], with_runs: bool = True) -> list["_Ring"]:
+    def _rings_of(self, kinds: Iterable[Kind], with_runs: bool = True) -> list[_Ring]:
         groups = (self._rings, self._run_rings) if with_runs else (self._rings,)
         return [rings[kind] for kind in kinds for rings in groups if kind in rings]
 

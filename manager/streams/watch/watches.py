@@ -55,7 +55,7 @@ class Watches:
         service = self._store.service(selector.service_id or selector.id)
         return service is None or service.cron is not None or is_sidecar(service)
 
-    def follow(self, selectors: Sequence[Selector], after: int | None = None) -> AsyncGenerator[Changes, None]:
+    def follow(self, selectors: Sequence[Selector], after: int | None = None) -> AsyncGenerator[Changes]:
         """Yield the changes that match one of `selectors` and are newer than version `after`.
 
         Without `after`, yield only changes from now on.
@@ -68,7 +68,7 @@ class Watches:
             raise InvalidArgument(f"cannot resume after version {after}: the newest version is {newest}")
         return self._follow(selectors, newest if after is None else after)
 
-    async def _follow(self, selectors: Sequence[Selector], version: int) -> AsyncGenerator[Changes, None]:
+    async def _follow(self, selectors: Sequence[Selector], version: int) -> AsyncGenerator[Changes]:
         kinds, changed = _kinds(selectors), asyncio.Event()
         self._waiting.add(changed)
         try:

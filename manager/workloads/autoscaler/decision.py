@@ -45,7 +45,7 @@ class Window:
     earlier: tuple[tuple[int, int], ...] = ()
     """Pairs of the time (ns) until which a recommendation was valid, and its number. The numbers descend."""
 
-    def add(self, replicas: int, now: int, length: int) -> "Window":
+    def add(self, replicas: int, now: int, length: int) -> Window:
         kept = (item for item in self.earlier if item[1] > self.latest)
         return Window(replicas, tuple(item for item in (*kept, (now, self.latest)) if now < item[0] + length))
 

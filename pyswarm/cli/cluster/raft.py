@@ -72,7 +72,7 @@ def dump(state_dir: Path, template: str) -> None:
     print_listing(_ENTRIES, rows, template, quiet=False)
 
 
-def _inspect_stopped(state_dir: Path) -> "Inspection":
+def _inspect_stopped(state_dir: Path) -> Inspection:
     """Return the log in `state_dir`. Ask for the unlock key if the manager is locked.
 
     Raises FailedPrecondition while a daemon uses the folder, and raft's errors for a damaged log.
@@ -106,7 +106,7 @@ def _log_keys(certificates: Path) -> tuple[bytes, ...]:
     return keys.log_keys if keys is not None else IN_CLEAR
 
 
-def _summary(found: "Inspection") -> dict[str, str]:
+def _summary(found: Inspection) -> dict[str, str]:
     entries, snapshot, tail = found.contents.entries, found.snapshot, found.tail
     vote = f", voted for {found.candidate}" if found.candidate else ""
     lines = {

@@ -4,7 +4,7 @@ import click
 
 from core.settings import releases
 from core.settings.volumes import Policy
-from pyswarm.cli.parsing.commands import F, FlagValue
+from pyswarm.cli.parsing.commands import CommandFunction, FlagValue
 from pyswarm.cli.parsing.options import (
     COUNT,
     NUMBER,
@@ -107,7 +107,7 @@ SETTINGS = (
 """The flags for the cluster's settings: name, type, section in the API (if any), field in the section, help."""
 
 
-def setting_options(function: F) -> F:
+def setting_options[F: CommandFunction](function: F) -> F:
     for name, kind, _, _, text in reversed(SETTINGS):
         function = click.option(f"--{name.replace('_', '-')}", type=kind, help=text)(function)
     return function

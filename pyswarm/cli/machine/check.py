@@ -85,7 +85,7 @@ def check(
     return int(any(finding.status is Status.ERROR for finding in found))
 
 
-def _daemon_info(client: Client, state_dir: Path) -> "tuple[api.Info | None, Finding | None]":
+def _daemon_info(client: Client, state_dir: Path) -> tuple[api.Info | None, Finding | None]:
     """Return the daemon's response to GET /info, or else a finding if a daemon should have responded."""
     from pyswarm.daemon.node.state import NODE_FILE
     from pyswarm.tools.check.findings import STOPPED_DAEMON, Finding, Status
@@ -106,7 +106,7 @@ async def _findings(
     data_path_port: int | None,
     membership: api.SwarmInfo,
     encrypts: bool,
-) -> "list[Finding]":
+) -> list[Finding]:
     """Check this machine. If `remote` is given, also check the connection to that node.
 
     `engine` is None for the native executor. `membership` is the field Swarm of the daemon's response to GET /info.
@@ -128,7 +128,7 @@ async def _findings(
     from pyswarm.tools.check.peer import peer_findings
 
     # The engine starts programs for this response, which wait for the disk after an installation.
-    info = cast("api.Info", {} if engine is None else await engine_info(engine, seconds=30))
+    info = cast(api.Info, {} if engine is None else await engine_info(engine, seconds=30))
     manager_port, udp_port = node_ports(membership, engine_swarm.default_ports(info))
     peer = parse_host_port(remote, manager_port) if remote else None
     data_path = TUNNEL if encrypts else Port("UDP", data_path_port or udp_port)

@@ -4,7 +4,6 @@ import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
-from typing import TypeVar
 
 import click
 
@@ -16,7 +15,6 @@ from pyswarm.cli.parsing.commands import for_each
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.errors import fail_if
 
-T = TypeVar("T")
 _MIN_COLUMN = 10
 _PADDING = 3
 _TABLE = "table"
@@ -134,7 +132,7 @@ def print_object(found: object, template: str) -> None:
         print_inspected([found], template)
 
 
-def inspect_each(
+def inspect_each[T](
     references: Sequence[str],
     get: Callable[[str], T],
     template: str,

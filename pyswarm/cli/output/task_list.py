@@ -3,12 +3,11 @@
 import time
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from typing import TypeVar
 
 from core.host_addresses import with_address
 from pyswarm.cli.output.printing import Listing, print_listing
 from pyswarm.cli.output.template import Row
-from pyswarm.cli.parsing.commands import F
+from pyswarm.cli.parsing.commands import CommandFunction
 from pyswarm.cli.parsing.options import listing_flags, no_resolve_option, no_trunc_option
 from pyswarm.client.connection import ApiPath, Client, path_to
 from pyswarm.client.errors import ApiError
@@ -25,7 +24,6 @@ from pyswarm.client.texts.workloads import zoned_time
 from pyswarm.common import api
 from pyswarm.common.durations import duration_in_words
 
-T = TypeVar("T", api.Node, api.Service)
 _NODES, _SERVICES = ApiPath[list[api.Node]]("/nodes"), ApiPath[list[api.Service]]("/services")
 _ERROR_LENGTH = 30
 _IDS_PER_REQUEST = 500
@@ -77,7 +75,9 @@ class Names:
     def service(self, service_id: str) -> str:
         return self._name(_SERVICES, service_id, _service_name)
 
-    def _look_up(self, collection: ApiPath[list[T]], identifiers: set[str], name_of: Callable[[T], str]) -> None:
+    def _look_up[T: (api.Node, api.Service)](
+        self, collection: ApiPath[list[T]], identifiers: set[str], name_of: Callable[[T], str]
+    ) -> None:
         wanted = sorted(identifiers.difference(self._cache, [""]))
         if not self._resolve or len(wanted) < 2:
             return
@@ -88,13 +88,15 @@ class Names:
                 found = self._client.get(collection, {"filters": {"id": dict.fromkeys(ids, True)}})
                 self._cache.update((item["ID"], name_of(item)) for item in found)
 
-    def _name(self, collection: ApiPath[list[T]], identifier: str, name_of: Callable[[T], str]) -> str:
+    def _name[T: (api.Node, api.Service)](
+        self, collection: ApiPath[list[T]], identifier: str, name_of: Callable[[T], str]
+    ) -> str:
         if not self._resolve or not identifier:
             return identifier
         if identifier not in self._cache:
             try:
                 self._cache[identifier] = name_of(self._client.get(path_to(collection, identifier)))
-            except (ApiError, KeyError):
+            except ApiError, KeyError:
                 self._cache[identifier] = identifier
         return self._cache[identifier]
 
@@ -108,7 +110,7 @@ def _service_name(service: api.Service) -> str:
     return service["Spec"]["Name"]
 
 
-def task_flags(command: F) -> F:
+def task_flags[F: CommandFunction](command: F) -> F:
     """Add the flags of `ps` to a command. All but --filter are passed on to `print_tasks`."""
     return listing_flags(no_trunc_option(no_resolve_option(command)))
 

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from importlib import import_module
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 
 import click
 from click.shell_completion import CompletionItem
@@ -15,10 +15,9 @@ from pyswarm.cli.parsing.usage import TooManyArguments, UnknownCommand
 from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.client.inputs.fields import parse_bool
 
-FlagValue: TypeAlias = Any
+type FlagValue = Any
 """What click passes for a flag or an argument. Its type depends on the flag's declaration."""
 CommandFunction = Callable[..., Any]
-F = TypeVar("F", bound=CommandFunction)
 Decorator = Callable[[CommandFunction], CommandFunction]
 Completions = list[CompletionItem]
 Lazy = Mapping[str, tuple[str, str, str]]

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Iterable
 from contextlib import closing
-from typing import TypeVar
 
 import click
 from click.shell_completion import CompletionItem
@@ -16,7 +15,6 @@ from pyswarm.client.connection import ApiPath, files_path
 from pyswarm.client.lookups import name_of
 from pyswarm.common import api
 
-T = TypeVar("T")
 _NETWORKS = ApiPath[list[api.Network]]("/networks")
 _SERVICES = ApiPath[list[api.Service]]("/services")
 Complete = Callable[[click.Context, click.Parameter, str], Completions]
@@ -28,7 +26,7 @@ def completion(shell: str) -> None:
     click.echo(SCRIPTS[shell], nl=False)
 
 
-def complete_names(path: ApiPath[list[T]], names_of: Callable[[T], Iterable[str]]) -> Complete:
+def complete_names[T](path: ApiPath[list[T]], names_of: Callable[[T], Iterable[str]]) -> Complete:
     """Return a function that completes the names of the objects at `path` of the API."""
 
     def complete(ctx: click.Context, param: click.Parameter, incomplete: str) -> Completions:
@@ -41,7 +39,7 @@ def matching(names: Iterable[str], incomplete: str) -> Completions:
     return [CompletionItem(name) for name in sorted(set(names)) if name.startswith(incomplete)]
 
 
-def _read(ctx: click.Context, path: ApiPath[list[T]]) -> list[T]:
+def _read[T](ctx: click.Context, path: ApiPath[list[T]]) -> list[T]:
     """Return no objects if the API call fails, because an error would disturb the user's input line."""
     try:
         with closing(selected_client(ctx, may_prompt=False)) as client:

@@ -4,7 +4,7 @@ import os
 import shlex
 from collections.abc import Callable, Iterable, Sequence
 from datetime import UTC, datetime
-from typing import Any, Generic, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 import click
 from click.shell_completion import CompletionItem
@@ -12,13 +12,11 @@ from click.shell_completion import CompletionItem
 from core.clock import SECOND
 from core.errors import InvalidArgument
 from core.units import parse_cpus, parse_duration, parse_size
-from pyswarm.cli.parsing.commands import F
+from pyswarm.cli.parsing.commands import CommandFunction
 from pyswarm.client.inputs.env_file import read_env_file
 from pyswarm.client.inputs.fields import comma_separated, parse_bool
 from pyswarm.client.inputs.mounts import parse_mount
 from pyswarm.client.inputs.ports import parse_publish
-
-T = TypeVar("T")
 
 _MAX_COUNT = 2**64 - 1
 _CONFIDENTIAL = ("command", "env", "label", "mount", "network")
@@ -34,7 +32,7 @@ def refuse(reason: str, value: str, param: click.Parameter | None, ctx: click.Co
     raise click.BadParameter(f'invalid {argument} for "{names}" flag: {reason}', ctx, param)
 
 
-class Parsed(click.ParamType[T], Generic[T]):
+class Parsed[T](click.ParamType[T]):
     """A flag's type, defined by a parser that raises InvalidArgument."""
 
     def __init__(self, name: str, parse: Callable[[str], T]) -> None:
@@ -210,7 +208,7 @@ filter_option = click.option(
 )
 
 
-def listing_flags(command: F) -> F:
+def listing_flags[F: CommandFunction](command: F) -> F:
     return filter_option(format_option(quiet_option(command)))
 
 

@@ -8,7 +8,7 @@ import click
 
 from core.settings.acme import describe_terms, directory_of, has_consent
 from pyswarm.cli.output.printing import print_text
-from pyswarm.cli.parsing.commands import F, FlagValue
+from pyswarm.cli.parsing.commands import CommandFunction, FlagValue
 from pyswarm.cli.parsing.options import Parsed, parse_command, parse_env
 from pyswarm.cli.service.consent import consent_of
 from pyswarm.client.inputs.files import read_text
@@ -38,7 +38,7 @@ _OF_AUTHORITY: api.AcmeSettings = {"AcceptedDirectory": "", "CA": "", "EABKeyID"
 """The settings that end with a change of the directory."""
 
 
-def acme_options(command: F) -> F:
+def acme_options[F: CommandFunction](command: F) -> F:
     options = [
         click.option(
             "--acme-accept-terms/--no-acme-accept-terms",

@@ -7,7 +7,7 @@ import click
 
 from core.settings.autoscale import valid_autoscale
 from core.settings.label_families import AnyFamily, InvalidLabel, Setting, label_text
-from pyswarm.cli.parsing.commands import F, FlagValue
+from pyswarm.cli.parsing.commands import CommandFunction, FlagValue
 from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.cli.parsing.options import Parsed, Switch
 from pyswarm.client.inputs.families import CANARY, FAMILIES, SIDECAR
@@ -19,7 +19,7 @@ _MAIN = SIDECAR.settings["service"]
 sidecar_option = click.option(f"--{_MAIN.flag}", metavar=_MAIN.form, shell_complete=complete_services, help=_MAIN.help)
 
 
-def family_flags(command: F) -> F:
+def family_flags[F: CommandFunction](command: F) -> F:
     """Add the flags that `service create` and `service update` share. Switches come last."""
     rows = [(family, row) for family in FAMILIES for row in family.settings.values() if row is not _MAIN]
     rows.sort(key=lambda item: not item[1].form)
@@ -28,7 +28,7 @@ def family_flags(command: F) -> F:
     return command
 
 
-def removal_flags(command: F) -> F:
+def removal_flags[F: CommandFunction](command: F) -> F:
     for family in reversed(FAMILIES):
         if family.removal:
             command = click.option(f"--no-{family.name}", is_flag=True, help=family.removal)(command)
@@ -69,7 +69,7 @@ def check_scalable(spec: api.ServiceSpec, count: int) -> None:
         )
 
 
-def _option(family: AnyFamily, row: Setting) -> Callable[[F], F]:
+def _option[F: CommandFunction](family: AnyFamily, row: Setting) -> Callable[[F], F]:
     name = f"--{row.flag}"
     if not row.form:
         return click.option(name, cls=Switch, help=row.help)

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable, Sequence
 
 import click
 
-from pyswarm.cli.parsing.commands import F, FlagValue
+from pyswarm.cli.parsing.commands import CommandFunction, FlagValue
 from pyswarm.cli.parsing.options import (
     COMMAND,
     COUNT,
@@ -141,7 +141,7 @@ _DEFAULT_REPLACEMENT: api.UpdateConfig = {
 }
 
 
-def shared_flags(command: F) -> F:
+def shared_flags[F: CommandFunction](command: F) -> F:
     command = single_flags(family_flags(command))
     for declaration, settings in reversed(_SHARED):
         command = click.option(*declaration, **settings)(command)

@@ -5,18 +5,15 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from ipaddress import ip_address
-from typing import TypeVar
 
 import click
 
 from core.errors import InvalidArgument
-from pyswarm.cli.parsing.commands import F, FlagValue
+from pyswarm.cli.parsing.commands import CommandFunction, FlagValue
 from pyswarm.cli.parsing.options import LABEL, Parsed, mapping
 from pyswarm.cli.service import run_options
 from pyswarm.common import api
 from pyswarm.common.json_objects import list_at, put_at
-
-T = TypeVar("T")
 
 _ULIMIT = re.compile(r"([a-z]+)=(-?\d+)(?::(-?\d+))?")
 _ULIMITS = "core cpu data fsize locks memlock msgqueue nice nofile nproc rss rtprio rttime sigpending stack"
@@ -185,21 +182,21 @@ LIST_FLAGS = (
 )
 
 
-def create_lists(command: F) -> F:
+def create_lists[F: CommandFunction](command: F) -> F:
     """Add the repeatable flags of `service create` to a command."""
     for flag in reversed(LIST_FLAGS):
         command = click.option(f"--{flag.name}", multiple=True, type=flag.type, help=flag.help)(command)
     return click.option("--sysctl", multiple=True, type=LABEL, help="Kernel parameters, like net.a=1.")(command)
 
 
-def update_lists(command: F) -> F:
+def update_lists[F: CommandFunction](command: F) -> F:
     """Add the -add and -rm flags of `service update` to a command."""
     for flag in reversed(LIST_FLAGS):
         command = add_and_remove(flag.name, flag.what, add=flag.type)(command)
     return add_and_remove("sysctl", "a kernel parameter", " by its name", LABEL)(command)
 
 
-def add_and_remove(
+def add_and_remove[F: CommandFunction](
     name: str, what: str, remove_by: str = "", add: FlagValue = None, remove: FlagValue = None
 ) -> Callable[[F], F]:
     """Return a decorator that adds `--NAME-add` and `--NAME-rm` to a command."""
@@ -244,7 +241,7 @@ def _check_removals(flag: ListFlag, items: Sequence[object], remove: Sequence[st
             raise click.ClickException(f"could not find {flag.name} `{value}` to remove it")
 
 
-def by_key(items: Sequence[T], add: Sequence[T], remove: Sequence[str], key: Callable[[T], str]) -> list[T]:
+def by_key[T](items: Sequence[T], add: Sequence[T], remove: Sequence[str], key: Callable[[T], str]) -> list[T]:
     """Return the items whose key is not in `remove`, together with the items of `add`.
 
     An added item replaces an item with the same key.

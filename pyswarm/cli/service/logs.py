@@ -13,7 +13,7 @@ from core.docker.log_frames import STDERR
 from core.text import printable
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.output.task_list import Names
-from pyswarm.cli.parsing.commands import F, FlagValue, command
+from pyswarm.cli.parsing.commands import CommandFunction, FlagValue, command
 from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.cli.parsing.options import no_resolve_option, no_trunc_option, parse_moment
 from pyswarm.cli.parsing.short_names import full_name
@@ -28,7 +28,7 @@ from pyswarm.client.texts.workloads import zoned_time
 from pyswarm.common import api
 
 
-def log_flags(command: F) -> F:
+def log_flags[F: CommandFunction](command: F) -> F:
     """Add the flags of `logs` to a command. `print_logs` takes their values."""
     for option in reversed(
         (
@@ -105,14 +105,14 @@ def print_logs(
         _print_all(client, path, options, _Formatter(client, len(str(slots)), given))
 
 
-def _print_all(client: Client, path: str, options: Mapping[str, object], formatter: "_Formatter") -> None:
+def _print_all(client: Client, path: str, options: Mapping[str, object], formatter: _Formatter) -> None:
     for stream, lines in read_lines(client, path, options):
         if options["details"]:
             lines = formatter.texts_of(lines, has_timestamps=bool(options["timestamps"]))
         _write(b"".join(lines), stream == STDERR)
 
 
-def _follow(client: Client, path: str, options: Mapping[str, object], formatter: "_Formatter") -> None:
+def _follow(client: Client, path: str, options: Mapping[str, object], formatter: _Formatter) -> None:
     warn = partial(print_text, err=True)
     for stream, lines in follow_lines(client, path, options, warn):
         texts = across_restarts(partial(formatter.texts_of, lines, has_timestamps=True), INCOMPLETE, warn)
@@ -179,7 +179,7 @@ class _Formatter:
         if not self._given["timestamps"]:
             return texts
         stamps = [f"{printable(stamp.decode(errors='replace'))} ".encode() for stamp, _, _ in parts]
-        return list(map(add, stamps, texts))
+        return list(map(add, stamps, texts, strict=False))
 
     def _prefixed(self, lines: Sequence[bytes]) -> list[bytes]:
         parts = (line.partition(b" ") for line in lines)

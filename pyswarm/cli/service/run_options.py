@@ -10,7 +10,7 @@ import click
 from core.errors import InvalidArgument
 from core.settings.run_options import OPTIONS, Kind, Option
 from core.units import format_size, parse_size
-from pyswarm.cli.parsing.commands import F, FlagValue
+from pyswarm.cli.parsing.commands import CommandFunction, FlagValue
 from pyswarm.cli.parsing.options import Parsed, Switch, parse_command, parse_count
 from pyswarm.client.inputs.security_options import parse_security_option
 from pyswarm.common import api
@@ -22,7 +22,7 @@ REPEATABLE = [option for option in OPTIONS if option not in _SINGLE]
 """The options that are lists. `lists` makes their flags."""
 
 
-def single_flags(command: F) -> F:
+def single_flags[F: CommandFunction](command: F) -> F:
     """Add the flags of the options that are no lists to a command."""
     for option in reversed(_SINGLE):
         settings: dict[str, FlagValue] = {"cls": Switch} if option.kind is Kind.FLAG else {"type": type_of(option)}

@@ -10,7 +10,7 @@ from core.errors import PyswarmError
 from core.settings.labels import STACK
 from core.settings.releases import SAFE, SWARM
 from pyswarm.cli.output.printing import print_text
-from pyswarm.cli.parsing.commands import Completions, F, FlagValue
+from pyswarm.cli.parsing.commands import CommandFunction, Completions, FlagValue
 from pyswarm.cli.parsing.completion import complete_names, matching
 from pyswarm.cli.parsing.options import POSITIVE_DURATION, Choice, Switch
 from pyswarm.cli.parsing.short_names import full_name
@@ -83,7 +83,7 @@ def _paths(given: Mapping[str, FlagValue]) -> list[str]:
     return [path for text in given.get("files") or () for path in text.split(",")]
 
 
-def files_options(command: F) -> F:
+def files_options[F: CommandFunction](command: F) -> F:
     files = click.option(
         "-c",
         "--compose-file",
@@ -177,7 +177,7 @@ def warn_of_mistaken_stack(client: Client, files: Stack) -> None:
         )
 
 
-def wait_options(command: F) -> F:
+def wait_options[F: CommandFunction](command: F) -> F:
     """Add --timeout and --quiet to a command."""
     timeout = click.option(
         "--timeout",
@@ -285,14 +285,14 @@ _OPTIONS = (
 )
 
 
-def source_options(command: F) -> F:
+def source_options[F: CommandFunction](command: F) -> F:
     """Add the flags that say where images and mounted files come from."""
     for option in reversed(_SOURCE_OPTIONS):
         command = option(command)
     return command
 
 
-def deploy_options(command: F) -> F:
+def deploy_options[F: CommandFunction](command: F) -> F:
     """Add the flags of `deploy`. `plan` takes them too, so that both commands can run with the same arguments."""
     for option in reversed(_OPTIONS):
         command = option(command)

@@ -118,7 +118,7 @@ def _forward(client: Client, path: str, port: int, connection: socket.socket, lo
         connection.shutdown(socket.SHUT_WR)
         upload.join()
         connection.close()
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         task.abort()
         with suppress(OSError):
             connection.shutdown(socket.SHUT_RD)  # otherwise, `join` could wait for `recv` in the other thread

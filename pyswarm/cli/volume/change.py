@@ -6,7 +6,7 @@ import click
 
 from core.settings.volumes import FAMILY, PREFIX
 from pyswarm.cli.output.printing import print_text, print_warnings
-from pyswarm.cli.parsing.commands import F, command
+from pyswarm.cli.parsing.commands import CommandFunction, command
 from pyswarm.cli.parsing.completion import complete_nodes
 from pyswarm.cli.parsing.options import Choice, Parsed
 from pyswarm.cli.volume.calls import (
@@ -28,7 +28,7 @@ from pyswarm.common import api
 _SETTINGS = {row.label.removeprefix(PREFIX): row for row in FAMILY.settings.values() if row.form}
 
 
-def _setting_options(function: F) -> F:
+def _setting_options[F: CommandFunction](function: F) -> F:
     for flag, row in reversed(_SETTINGS.items()):
         is_choice, check = "|" in row.form, partial(FAMILY.checked_text, row.label)
         kind = Choice(row.form.split("|")) if is_choice else Parsed(row.form, check)

@@ -25,7 +25,7 @@ def may_be_in_project(environment: Mapping[str, str]) -> bool:
         return True
     try:
         standard_files(Path.cwd(), [])
-    except (NoProject, OSError):  # the working directory may have been deleted
+    except NoProject, OSError:  # the working directory may have been deleted
         return False
     return True
 

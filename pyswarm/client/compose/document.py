@@ -73,7 +73,7 @@ class KeyWarning(str):
     path: str
     text: str
 
-    def __new__(cls, place: Place, path: str, text: str) -> "KeyWarning":
+    def __new__(cls, place: Place, path: str, text: str) -> KeyWarning:
         self = super().__new__(cls, ": ".join(filter(None, (str(place), path, text))))
         self.place, self.path, self.text = place, path, text
         return self
@@ -94,7 +94,7 @@ class Table(dict[str, Any]):
     def place_of(self, key: str) -> Place:
         return self.places.get(key, self.place)
 
-    def without(self, *keys: str) -> "Table":
+    def without(self, *keys: str) -> Table:
         """Return a shallow copy that lacks `keys`."""
         result = Table(self.place)
         for key, value in self.items():

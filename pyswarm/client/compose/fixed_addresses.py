@@ -56,7 +56,7 @@ def _is_paired(ipv4: str, ipv6: str, definition: Section) -> bool:
             for item in _subnets(definition)
         }
         return int(IPv4Address(ipv4)) - starts[False] == int(IPv6Address(ipv6)) - starts[True]
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         return False
 
 

@@ -26,14 +26,14 @@ class Type:
 
     kinds: tuple[str, ...] = ()
     """Kinds of scalars, `list` and `mapping`. Without any, all values are valid."""
-    forms: tuple["Type", ...] = ()
+    forms: tuple[Type, ...] = ()
     words: tuple[str, ...] = ()
     pattern: str = ""
     minimum: float = -math.inf
     maximum: float = math.inf
-    items: "Type | None" = None
+    items: Type | None = None
     """The type of a list's items, or of the values whose keys match `names`."""
-    keys: Mapping[str, "Type"] = field(default_factory=dict)
+    keys: Mapping[str, Type] = field(default_factory=dict)
     names: re.Pattern[str] | None = None
     is_open: bool = False
     """Whether a mapping may have keys that are not in `keys` and do not match `names`."""

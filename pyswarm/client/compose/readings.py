@@ -1,11 +1,9 @@
 """Chooses between the readings of `docker stack` and of Compose, where they understand a line differently."""
 
 from dataclasses import dataclass, field
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from pyswarm.client.compose.document import KeyWarning, Place, Table, text_of
-
-T = TypeVar("T")
 
 
 class Difference(NamedTuple):
@@ -23,7 +21,7 @@ class Readings:
     like_docker: bool = False
     warnings: list[str] = field(default_factory=list)
 
-    def choose(self, docker: T, compose: T, place: Place, key: str, difference: Difference) -> T:
+    def choose[T](self, docker: T, compose: T, place: Place, key: str, difference: Difference) -> T:
         """Return one of the two values. Warn if they differ."""
         if docker != compose:
             self.warn(place, key, difference)

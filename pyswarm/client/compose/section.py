@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Callable, Iterator
-from typing import NoReturn, TypeVar
+from typing import NoReturn
 
 from core.errors import InvalidArgument
 from core.host_addresses import parse_host_address
@@ -10,8 +10,6 @@ from core.units import parse_cpus, parse_duration, parse_size
 from pyswarm.client.compose.document import Items, KeyWarning, StackError, Table, text_of
 
 _TRUE, _FALSE = ("y", "yes", "true", "on"), ("n", "no", "false", "off")
-
-T = TypeVar("T")
 
 
 class Section:
@@ -72,12 +70,12 @@ class Section:
     def mapping(self, key: str) -> dict[str, str]:
         return {name: text_of(value) for name, value in (self.table.get(key) or {}).items()}
 
-    def section(self, key: str) -> "Section":
+    def section(self, key: str) -> Section:
         """Return the mapping at `key`; empty if it is missing."""
         value = self.table.get(key)
         return Section(value if isinstance(value, Table) else Table(self.table.place_of(key)), f"{self.path}.{key}")
 
-    def sections(self, key: str) -> Iterator["Section"]:
+    def sections(self, key: str) -> Iterator[Section]:
         """Yield the mappings in a list."""
         value = self.table.get(key)
         for number, item in enumerate(value if isinstance(value, Items) else ()):
@@ -91,7 +89,7 @@ class Section:
         """Raise StackError for the value of `key`."""
         raise StackError(self.table.place_of(key), f"{self.path}.{key}" if key else self.path, message)
 
-    def _convert(self, key: str, convert: Callable[[str], T]) -> T | None:
+    def _convert[T](self, key: str, convert: Callable[[str], T]) -> T | None:
         if self.table.get(key) is None:
             return None
         try:

@@ -42,6 +42,6 @@ def _is_for_cluster(text: str) -> bool:
         return True
     try:
         Template(text, FUNCTIONS).render({}, budget=Budget())
-    except (TemplateError, BudgetSpent, RecursionError):
+    except TemplateError, BudgetSpent, RecursionError:
         return False
     return True

@@ -4,7 +4,6 @@ import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import TypeVar
 
 from core.clock import SECOND
 from core.limits import MANY_SERVICES
@@ -36,7 +35,6 @@ _MAX_DETAILED = 50
 """The number of services whose tasks are shown at the same time. Each takes further requests."""
 _PAUSE_PER_SERVICE = 0.002
 """In seconds."""
-T = TypeVar("T")
 
 
 class ReleaseFailed(OperationFailed):
@@ -218,7 +216,7 @@ class ReleaseWait:
             # The daemon judges all services for each response.
             time.sleep(max(INTERVAL, _PAUSE_PER_SERVICE * len(changed_services(found))))
 
-    def _retried(self, call: Callable[[], T]) -> T:
+    def _retried[T](self, call: Callable[[], T]) -> T:
         advice = f"The release continues in the cluster. {self._advice}"
         seconds = max(self._options.timeout or 0, DEFAULT_TIMEOUT) / SECOND
         return across_restarts(call, advice, self._reporter.warn, seconds)

@@ -44,7 +44,7 @@ def _token_from_github(url: str, secret: str, audience: str) -> str:
             token = json.loads(response.read(_MAX_RESPONSE))["value"]
     except OSError as error:
         raise Unavailable(f"cannot get an ID token from GitHub Actions: {error}. Run the job again") from None
-    except (HTTPException, ValueError, LookupError, TypeError):  # their texts may quote a token
+    except HTTPException, ValueError, LookupError, TypeError:  # their texts may quote a token
         token = None
     if not isinstance(token, str) or not token:
         raise Unavailable("the response of GitHub Actions has no ID token: check ACTIONS_ID_TOKEN_REQUEST_URL")

@@ -73,7 +73,7 @@ class Dialer:
             timeout = min(left, SILENCE / 2)
             try:
                 response = await self._call(address, _CONNECT, self._login_headers(), timeout)
-            except (PyswarmError, ConnectionError):
+            except PyswarmError, ConnectionError:
                 return False
             except OSError:
                 await asyncio.sleep(_PROBE_PAUSE)
@@ -89,7 +89,7 @@ class Dialer:
             response = await self._call(self.addresses[0], _CONNECT, self._login_headers(), _REASON_TIMEOUT)
         except Unauthenticated as error:
             return error.message
-        except (PyswarmError, OSError):
+        except PyswarmError, OSError:
             return ""
         _close(response.connection)
         login: api.Login = json.loads(response.body)

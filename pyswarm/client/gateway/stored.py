@@ -97,7 +97,7 @@ def stored_tunnel(file: Path) -> GatewayTunnel:
             link = replace(link, secret=_xor(link.secret, key))
             issued_at = float(stored["IssuedAt"])
         dialer = Dialer(link, str(stored["Root"]))
-    except (FileNotFoundError, ValueError, LookupError, TypeError, AttributeError, InvalidArgument):
+    except FileNotFoundError, ValueError, LookupError, TypeError, AttributeError, InvalidArgument:
         raise FailedPrecondition(f"the context {file.stem} has no login: run `pyswarm login`") from None
     return GatewayTunnel(dialer, StoredLogin(file, dialer, issued_at))
 

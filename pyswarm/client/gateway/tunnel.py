@@ -5,7 +5,7 @@ import threading
 from collections.abc import Coroutine
 from tempfile import TemporaryDirectory
 from time import monotonic
-from typing import Protocol, TypeVar
+from typing import Protocol
 from weakref import WeakSet
 
 from core.errors import PyswarmError
@@ -18,8 +18,6 @@ from pyswarm.client.unix_http import UnixConnection, take_reusable
 from pyswarm.common import api
 from pyswarm.common.gateway import join, refuse
 from pyswarm.common.greeting import Greeting, greeting_in
-
-T = TypeVar("T")
 
 
 class LoginKeeper(Protocol):
@@ -137,7 +135,7 @@ class GatewayTunnel:
         while self._idle:
             self._idle.pop().close()
 
-    def _run(self, work: Coroutine[None, None, T]) -> T:
+    def _run[T](self, work: Coroutine[None, None, T]) -> T:
         if self._loop is None:
             self._loop = asyncio.new_event_loop()
             threading.Thread(target=self._loop.run_forever, daemon=True).start()

@@ -38,7 +38,7 @@ class RootShell:
         if not self.is_root:
             self._use_sudo(ask_password)
 
-    def run(self, *command: str, input: bytes = b"") -> "subprocess.CompletedProcess[str]":
+    def run(self, *command: str, input: bytes = b"") -> subprocess.CompletedProcess[str]:
         """Run `command`, which may fail. Raises OperationFailed if the connection is lost."""
         line = self._session.command(shlex.join((*self._sudo, *command)))
         done = subprocess.run(line, input=self._password_line + input, capture_output=True)

@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager, suppress
 from functools import partial
 from itertools import chain
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 from core.errors import PyswarmError, Unavailable
@@ -34,14 +34,13 @@ _RENEWAL_PERIOD = 300.0
 Blobs = Mapping[str, Path | bytes]
 """The contents of blobs, by their digests."""
 Progress = Callable[[Sequence[Line]], None]
-T = TypeVar("T")
 
 
 def image_path(reference: str) -> ApiPath[api.Image]:
     return ApiPath(path_to(IMAGES, reference).replace(quote("/", safe=""), "/"))
 
 
-def across_managers(client: Client, upload: Callable[[], T], advice: str, warn: Callable[[str], None]) -> T:
+def across_managers[T](client: Client, upload: Callable[[], T], advice: str, warn: Callable[[str], None]) -> T:
     """Like `across_restarts`, but also repeat `upload` after any error that follows a lost connection or manager.
 
     Only the manager that has received a blob has it, until its image is stored.
@@ -113,7 +112,7 @@ def report_deletions(pushed: api.PushedImage, warn: Callable[[str], None]) -> No
         warn(f"WARNING: {warning}")
 
 
-def stored_sizes(client: Client) -> "StoredSize":
+def stored_sizes(client: Client) -> StoredSize:
     """Return a function that asks the daemon for a blob's size."""
     return lambda digest: _ask_for_missing(client, BLOBS, [digest])["Sizes"].get(digest)
 

@@ -21,7 +21,7 @@ def parse_security_option(text: str, folder: Path = Path()) -> str:
         return text
     try:
         profile = json.loads(read_text(folder / path, "the seccomp profile"))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         profile = None
     if not isinstance(profile, dict):
         raise InvalidArgument(f"the seccomp profile {folder / path} is not a JSON object")

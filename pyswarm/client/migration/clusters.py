@@ -1,6 +1,6 @@
 """Connects to Swarm and to pyswarm, and reads their objects."""
 
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from core.errors import FailedPrecondition
 from pyswarm.client.connection import ApiPath, Client, files_path, path_to
@@ -10,7 +10,6 @@ from pyswarm.client.migration.state import ClusterState, State, labels_of
 from pyswarm.client.unix_http import UnixConnection
 from pyswarm.common import api
 
-Item = TypeVar("Item", api.Service, api.Secret, api.Network)
 READER_LABEL = "pyswarm.secret-reader"
 """Marks the service in Swarm through which secrets are read. It is no part of the state."""
 
@@ -86,7 +85,7 @@ def _require_manager(membership: api.SwarmInfo, cluster: str, program: str, advi
 
 
 def _read(client: Client, membership: api.SwarmInfo) -> ClusterState:
-    def by_name(items: list[Item]) -> dict[str, Item]:
+    def by_name[Item: (api.Service, api.Secret, api.Network)](items: list[Item]) -> dict[str, Item]:
         return {name_of(item): item for item in sorted(items, key=name_of)}
 
     services = [item for item in client.get("/services") if READER_LABEL not in labels_of(item)]

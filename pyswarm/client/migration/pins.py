@@ -48,7 +48,7 @@ def pins_of(spec: api.ServiceSpec) -> Pins:
     try:
         stored = json.loads(spec["Labels"][LABEL])
         return Pins(*(tuple(map(str.strip, stored[key][:])) for key in ("Nodes", "Constraints")))
-    except (ValueError, KeyError, TypeError, RecursionError):
+    except ValueError, KeyError, TypeError, RecursionError:
         raise FailedPrecondition(
             f"the label {LABEL} of service {spec['Name']} is damaged: deploy the service again, or remove the label"
         ) from None

@@ -40,7 +40,7 @@ class Verification:
     _first_texts: dict[_Key, str] = field(default_factory=dict, init=False)
 
     @classmethod
-    def of(cls, findings: Sequence[api.Finding]) -> "Verification":
+    def of(cls, findings: Sequence[api.Finding]) -> Verification:
         """Return a verification that has read these findings."""
         verification = cls(lambda: findings)
         verification.findings = findings

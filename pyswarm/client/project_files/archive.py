@@ -48,21 +48,21 @@ class Tree(NamedTuple):
     def size(self) -> int:
         return sum(entry.size for entry in self.entries)
 
-    def portable(self) -> "Tree":
+    def portable(self) -> Tree:
         """Return the tree without what differs between two checkouts: times, owners, and the group's right to write.
 
         An entry that not everyone may read keeps its owner, because a container may run as that user.
         """
         return self._replace(entries=[_portable(entry) for entry in self.entries])
 
-    def protected(self) -> "Tree":
+    def protected(self) -> Tree:
         """Return the tree in which only owners may write."""
         return self._replace(entries=[_protected(entry) for entry in self.entries])
 
     def has_world_writable_file(self) -> bool:
         return any(stat.S_ISREG(entry.mode) and entry.mode & stat.S_IWOTH for entry in self.entries)
 
-    def with_mount_points(self, points: MountPoints) -> "Tree":
+    def with_mount_points(self, points: MountPoints) -> Tree:
         """Return the tree with an empty file or folder for each mount; no engine can add to a read-only folder."""
         entries = {entry.name: entry for entry in self.entries}
         for point, is_folder in sorted(points.items()):

@@ -52,7 +52,7 @@ class Deployed(NamedTuple):
         volumes: Sequence[api.Volume],
         paths: Sequence[api.HostPath],
         kept: Collection[str],
-    ) -> "Deployed":
+    ) -> Deployed:
         """`volumes` include those without a home. `paths` are the nodes' stored paths; the file still mounts `kept`."""
         mounts = {
             (service["Spec"]["Name"], PurePosixPath(mount["Target"])): mount

@@ -139,7 +139,7 @@ class FilledVolume:
         try:
             tree = sources.read(holds_data=fingerprint is None)
             return len(tree.entries) == 1 or tree.fingerprint() == fingerprint
-        except (OSError, ResourceExhausted, FailedPrecondition):
+        except OSError, ResourceExhausted, FailedPrecondition:
             return False
 
     def _refusal(self, conflicts: Sequence[PurePosixPath], sources: Sources) -> str:

@@ -25,6 +25,6 @@ def _listed(folder: Path, *arguments: str, given: bytes = b"") -> list[PurePosix
     command = ("git", "--no-optional-locks", *arguments)
     try:
         done = subprocess.run(command, cwd=folder, input=given, capture_output=True, timeout=_GIT_SECONDS, check=True)
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return None
     return [PurePosixPath(os.fsdecode(name)) for name in done.stdout.split(b"\0") if name]

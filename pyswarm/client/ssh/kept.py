@@ -60,7 +60,7 @@ class KeptLogin(SharedLogin):
         super().__init__(address, folder / CONTROL, local)
 
     @classmethod
-    def find(cls, address: SshAddress, settings: bytes, local: str) -> "KeptLogin | None":
+    def find(cls, address: SshAddress, settings: bytes, local: str) -> KeptLogin | None:
         """Return the newest of this user's logins with these settings."""
         found = []
         for marker in Path(socket_parent()).glob(f"{_prefix(settings)}*/{_WORKS}"):
@@ -73,7 +73,7 @@ class KeptLogin(SharedLogin):
         return None
 
     @classmethod
-    def log_in(cls, address: SshAddress, settings: bytes, local: str, may_prompt: bool, timeout: int) -> "KeptLogin":
+    def log_in(cls, address: SshAddress, settings: bytes, local: str, may_prompt: bool, timeout: int) -> KeptLogin:
         """Log in like `Session`. The login outlives this process only after a call of `keep`."""
         folder = Path(tempfile.mkdtemp(prefix=_prefix(settings), dir=socket_parent()))
         theirs, ours = os.pipe()

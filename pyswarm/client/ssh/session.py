@@ -60,7 +60,7 @@ def socket_parent() -> str:
     return parent if is_usable else "/tmp"  # noqa: S108
 
 
-def private_folder() -> "tempfile.TemporaryDirectory[str]":
+def private_folder() -> tempfile.TemporaryDirectory[str]:
     """Return a new folder for sockets that only this user can enter."""
     return tempfile.TemporaryDirectory(prefix="pyswarm-", dir=socket_parent())
 

@@ -92,7 +92,7 @@ class Tunnel:
         start = monotonic()
         try:
             return self._new_connection(path)
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             self.limit.note_failure(start)
         with self._lock:
             if self._dialer is not None and self._dialer.is_at_limit:
@@ -222,7 +222,7 @@ class Tunnel:
             self.greeting = connection.ping(timeout)
         except TimeoutError:
             raise no_response(address, timeout) from None
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return False
         self._idle.append(connection)
         return True

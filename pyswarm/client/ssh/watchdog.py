@@ -15,7 +15,7 @@ class Watchdog:
     It keeps its connection, because a new one needs more round trips, which are slow during an upload.
     """
 
-    def __init__(self, path: str, on_silence: Callable[["Watchdog"], None]) -> None:
+    def __init__(self, path: str, on_silence: Callable[[Watchdog], None]) -> None:
         self._path = path
         self._on_silence = on_silence
         self._closed = threading.Event()
@@ -32,5 +32,5 @@ class Watchdog:
                 except TimeoutError:
                     self._on_silence(self)
                     return
-                except (OSError, http.client.HTTPException):
+                except OSError, http.client.HTTPException:
                     continue  # the other connections have got their own errors

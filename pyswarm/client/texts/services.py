@@ -26,7 +26,7 @@ class PortRange(NamedTuple):
     def target_text(self) -> str:
         return _span(self.first_target, self.last_target)
 
-    def continues_with(self, other: "PortRange") -> bool:
+    def continues_with(self, other: PortRange) -> bool:
         """Return whether the single port `other` extends this range."""
         if other.protocol != self.protocol or other.first != self.last + 1:
             return False

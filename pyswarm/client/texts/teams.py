@@ -16,7 +16,7 @@ class Amount(NamedTuple):
     is_exhausted: bool
 
 
-def amount_of(resource: "Resource", usage: api.Quota, quota: api.Quota) -> Amount:
+def amount_of(resource: Resource, usage: api.Quota, quota: api.Quota) -> Amount:
     """Return how much of a resource's quota a team uses."""
     used = cast(Mapping[str, int], usage)[resource.key]
     allowed = cast(Mapping[str, int], quota)[resource.key]

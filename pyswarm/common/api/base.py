@@ -1,9 +1,9 @@
 """Shapes that several kinds of objects share."""
 
 from collections.abc import Mapping, Sequence
-from typing import TypeAlias, TypedDict
+from typing import TypedDict
 
-Json: TypeAlias = Mapping[str, "Json"] | Sequence["Json"] | str | int | float | bool | None
+type Json = Mapping[str, Json] | Sequence[Json] | str | int | float | bool | None
 """Any JSON value, for code that does not depend on its shape."""
 Labels = dict[str, str]
 Version = TypedDict("Version", {"Index": int})

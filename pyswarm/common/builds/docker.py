@@ -203,7 +203,7 @@ class Docker:
     @contextmanager
     def _started(
         self, command: Sequence[str], variables: Mapping[str, str] | None = None, stderr: int = subprocess.STDOUT
-    ) -> Iterator["subprocess.Popen[bytes]"]:
+    ) -> Iterator[subprocess.Popen[bytes]]:
         environment = {**self._environment, **(variables or {})}
         with self._lock:
             if self._is_cancelled:
@@ -221,7 +221,7 @@ class Docker:
                 process.terminate()
 
 
-def _wait_for_push(process: "subprocess.Popen[bytes]", endpoint: PushEndpoint) -> None:
+def _wait_for_push(process: subprocess.Popen[bytes], endpoint: PushEndpoint) -> None:
     """Wait until the push has succeeded. Raise FailedPrecondition otherwise, without waiting for its retries."""
     deadline = time.monotonic() + _PUSH_TIMEOUT
     while (

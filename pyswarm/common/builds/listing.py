@@ -41,7 +41,7 @@ def parse_listing(text: bytes) -> list[Entry]:
     for line in text.splitlines():
         try:
             entry = Entry(*json.loads(line))
-        except (ValueError, TypeError, RecursionError):
+        except ValueError, TypeError, RecursionError:
             raise InvalidArgument("the listing of the build's folder is malformed") from None
         if [type(value) for value in entry] != [str, int, int, str, int] or entry.size < 0:
             raise InvalidArgument("the listing of the build's folder is malformed")
@@ -75,7 +75,7 @@ def write_folder(folder: Path, entries: list[Entry], data: Iterable[bytes]) -> N
             if not stat.S_ISLNK(entry.mode):
                 (folder / entry.path).chmod(stat.S_IMODE(entry.mode))
             os.utime(folder / entry.path, ns=(entry.mtime, entry.mtime), follow_symlinks=False)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise InvalidArgument("the listing of the build's folder is malformed") from None
     if reader.has_more():
         raise InvalidArgument("the build's folder has more data than its listing states")

@@ -96,7 +96,7 @@ class _Handler(BaseHTTPRequestHandler):
         self.server.has_login = True
         try:
             status, headers = self._outcome()
-        except (OSError, ValueError, PyswarmError):
+        except OSError, ValueError, PyswarmError:
             self.server.has_failed = True
             status, headers = HTTPStatus.INTERNAL_SERVER_ERROR, {}
         return self._respond(status, headers)

@@ -187,9 +187,9 @@ def _decode(token: str, key: jwt.PyJWK, issuer: str, audience: str) -> Json | No
         subject = claims["sub"].encode()  # raises ValueError for invalid Unicode, which the store cannot keep
         if not subject or claims["exp"] > time() + _LONGEST_LIFETIME:
             raise ValueError
-    except (jwt.InvalidSignatureError, jwt.InvalidKeyError):
+    except jwt.InvalidSignatureError, jwt.InvalidKeyError:
         return None
-    except (jwt.ExpiredSignatureError, jwt.ImmatureSignatureError):
+    except jwt.ExpiredSignatureError, jwt.ImmatureSignatureError:
         raise Unauthenticated("the ID token has expired or is not valid yet: get a new one, or check clocks") from None
     except jwt.InvalidAudienceError:
         raise Unauthenticated(f"the ID token must have only the audience {audience}") from None

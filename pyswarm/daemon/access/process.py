@@ -56,7 +56,7 @@ async def serve_users(node: NodeApi, changes: Changes, path: Path) -> None:
     try:
         await server.start()
         os.chown(path, GATEWAY_USER, -1)
-        command = (*_COMMAND, str(settings.spec.port), path)
+        command = (*_COMMAND, str(settings.spec.port), str(path))
         async with started(command, grace=1, environment=_environment(), stdin=theirs.fileno()) as program:
             ending = asyncio.create_task(_relay_log(program))
             await _send_settings(node, changes, settings.spec.port, ours, ending)
@@ -71,7 +71,7 @@ async def serve_users(node: NodeApi, changes: Changes, path: Path) -> None:
 
 
 async def _send_settings(
-    node: NodeApi, changes: Changes, port: int, channel: socket.socket, ending: "asyncio.Task[str]"
+    node: NodeApi, changes: Changes, port: int, channel: socket.socket, ending: asyncio.Task[str]
 ) -> None:
     """Send a line with the settings at each change, and a new certificate each day."""
     channel.setblocking(False)

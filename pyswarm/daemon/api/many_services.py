@@ -2,20 +2,17 @@
 
 import asyncio
 from collections.abc import Callable
-from typing import TypeVar
 
 from core.limits import MANY_SERVICES
 from manager.state.store import Store, View
 
-T = TypeVar("T")
 
-
-async def compute(services: int, work: Callable[[], T]) -> T:
+async def compute[T](services: int, work: Callable[[], T]) -> T:
     """Return the result of `work`, which handles this number of services. It must not read the store."""
     return work() if services <= MANY_SERVICES else await asyncio.to_thread(work)
 
 
-async def compute_on(view: View, services: int, work: Callable[[View], T]) -> T:
+async def compute_on[T](view: View, services: int, work: Callable[[View], T]) -> T:
     """Like `compute`, but give `work` a state of `view` that does not change."""
     if services > MANY_SERVICES and isinstance(view, Store):
         copy = view.copy()

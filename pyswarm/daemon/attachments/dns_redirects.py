@@ -81,5 +81,5 @@ def _uses_stub(host_config: Mapping[str, Any]) -> bool:
 def _engine_has_servers() -> bool:
     try:
         return bool(json.loads(_ENGINE_SETTINGS.read_text()).get("dns"))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapp
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 
 import grpc
 
@@ -53,7 +53,6 @@ _SETTLE_SECONDS = 0.05
 _RETRY_SECONDS = 2.0
 _MAX_RETRY_SECONDS = 60.0
 
-T = TypeVar("T")
 
 log = logger("node.attachments")
 
@@ -250,7 +249,7 @@ class NodeAttachments:
 
     # -- calls to the managers
 
-    async def _call_with_retries(self, call: Callable[[Any], Awaitable[T]]) -> T:
+    async def _call_with_retries[T](self, call: Callable[[Any], Awaitable[T]]) -> T:
         """Make `call` to the leader. Retry it for a few seconds, because there may be an election."""
         deadline = asyncio.get_running_loop().time() + _LEADER_SECONDS
         while True:
@@ -261,7 +260,7 @@ class NodeAttachments:
                     raise
             await asyncio.sleep(_ASK_AGAIN_SECONDS)
 
-    async def _ask(self, call: Callable[[Any], Awaitable[T]]) -> T:
+    async def _ask[T](self, call: Callable[[Any], Awaitable[T]]) -> T:
         """Make `call` to the leader."""
 
         def ask(channel: grpc.aio.Channel) -> Awaitable[T]:

@@ -39,7 +39,7 @@ log = logger("pyswarm.containers")
 class Entry:
     """Collects the parts of a request's line in the audit trail."""
 
-    write: Callable[["Entry", int], None]
+    write: Callable[[Entry, int], None]
     """Takes the status of the response."""
     name: str = ""
     fields: Sequence[str] = ()

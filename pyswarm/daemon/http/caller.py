@@ -1,7 +1,5 @@
 """The user of a request that comes through the gateway. Requests on the daemon's own socket have none."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 

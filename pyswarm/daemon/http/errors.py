@@ -6,12 +6,9 @@ no prefix.
 """
 
 from collections.abc import Awaitable
-from typing import TypeVar
 from urllib.parse import quote
 
 from core import errors
-
-T = TypeVar("T")
 
 _STATUS: dict[str, int] = {
     errors.InvalidArgument.code: 400,
@@ -55,7 +52,7 @@ def api_error(error: errors.PyswarmError) -> ApiError:
     return ApiError(_STATUS.get(error.code, 500), error.message, error)
 
 
-async def rpc(call: Awaitable[T]) -> T:
+async def rpc[T](call: Awaitable[T]) -> T:
     """Return the result of a call to the cluster. Raises ApiError if the call fails."""
     try:
         return await call

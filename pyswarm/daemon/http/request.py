@@ -1,7 +1,5 @@
 """Parses the body and the query of a request by Docker's rules."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 import secrets

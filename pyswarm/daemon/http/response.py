@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Hashable, Sequence
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from aiohttp import web
 
@@ -13,12 +13,11 @@ MAX_CACHE_BYTES = 32 << 20
 _BATCH = 100
 """The number of objects to convert and send before other tasks of the event loop may run."""
 
-T = TypeVar("T")
 
 log = logger("pyswarm.engineapi")
 
 
-async def list_response(request: web.Request, items: Sequence[T], show: Callable[[T], object]) -> web.StreamResponse:
+async def list_response[T](request: web.Request, items: Sequence[T], show: Callable[[T], object]) -> web.StreamResponse:
     """Send a JSON list. A long list is converted and sent in batches, because it would delay heartbeats otherwise."""
     if len(items) <= _BATCH:
         return web.Response(body=b"[" + _join(items, show) + b"]", headers=JSON)
@@ -34,7 +33,7 @@ async def list_response(request: web.Request, items: Sequence[T], show: Callable
     return response
 
 
-def _join(items: Sequence[T], show: Callable[[T], object]) -> bytes:
+def _join[T](items: Sequence[T], show: Callable[[T], object]) -> bytes:
     return b",".join([as_json(show(item)) for item in items])
 
 

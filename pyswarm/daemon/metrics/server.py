@@ -1,7 +1,5 @@
 """The Prometheus endpoint `/metrics`. Metrics that also exist in Docker Swarm have the same names."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

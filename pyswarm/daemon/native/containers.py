@@ -52,7 +52,7 @@ async def inspect(request: web.Request) -> web.Response:
 async def logs(request: web.Request) -> web.StreamResponse:
     container, options = await container_of(request), read_log_options(request)
 
-    async def lines() -> AsyncGenerator[LogBlock, None]:
+    async def lines() -> AsyncGenerator[LogBlock]:
         task = container.task
         try:
             async with aclosing(native_logs.read(container, options)) as batches:

@@ -17,7 +17,7 @@ from worker.executor.native.execs.session import Session
 
 NODE: web.AppKey[NodeApi] = web.AppKey("node")
 BACKEND: web.AppKey[Callable[[], Backend | None]] = web.AppKey("backend")
-SESSIONS: "web.AppKey[dict[str, asyncio.Future[Session | None]]]" = web.AppKey("sessions")
+SESSIONS: web.AppKey[dict[str, asyncio.Future[Session | None]]] = web.AppKey("sessions")
 """The commands that have a client, by their ids. The result is None if the command cannot run."""
 
 

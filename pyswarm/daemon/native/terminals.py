@@ -32,7 +32,7 @@ _ATTACH_CHUNK = 8 << 10
 _ATTACH_STREAMS = {2: STDOUT, 3: STDERR}
 """The meaning of the first byte of conmon's packets."""
 
-Chunks = AsyncGenerator[tuple[int, bytes], None]
+Chunks = AsyncGenerator[tuple[int, bytes]]
 
 
 async def create(request: web.Request) -> web.Response:

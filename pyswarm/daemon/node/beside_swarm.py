@@ -7,7 +7,7 @@ import errno
 import socket
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 from core.docker import engine_swarm
 from core.errors import FailedPrecondition
@@ -16,10 +16,10 @@ from core.ports import DATA_PATH_PORT, MANAGER_PORT
 from pyswarm.daemon.node.addresses import ANY_ADDRESS
 from pyswarm.daemon.node_api import InitRequest, JoinRequest, RecoveryRequest, RestoreRequest
 
-_Request = TypeVar("_Request", InitRequest, JoinRequest, RecoveryRequest, RestoreRequest)
 
-
-def with_listen_port(request: _Request, engine: Mapping[str, Any]) -> _Request:
+def with_listen_port[Request: (InitRequest, JoinRequest, RecoveryRequest, RestoreRequest)](
+    request: Request, engine: Mapping[str, Any]
+) -> Request:
     """Return the request with a port that Swarm does not use, unless the user has chosen a port.
 
     Clients send ANY_ADDRESS by default, so it is no choice. Raises InvalidArgument.

@@ -18,5 +18,5 @@ async def engine_info(url: str, seconds: float = 3.0) -> Mapping[str, Any]:
         async with asyncio.timeout(seconds), engine.request("GET", "/info", None) as response:
             found: Mapping[str, Any] = await response.json() if response.status == 200 else {}
             return found
-    except (EngineGone, aiohttp.ClientError, TimeoutError, ValueError):
+    except EngineGone, aiohttp.ClientError, TimeoutError, ValueError:
         return {}

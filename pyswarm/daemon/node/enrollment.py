@@ -10,7 +10,6 @@ import socket
 import ssl
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import UTC, datetime
-from typing import TypeVar
 
 import grpc
 
@@ -50,7 +49,6 @@ _MAX_ANSWER = 64 << 10
 _WRONG_DATES = (9, 10)
 """OpenSSL's codes for a certificate that is not valid yet, and for one that has expired."""
 
-T = TypeVar("T")
 
 log = logger("node")
 
@@ -97,7 +95,7 @@ async def join(
     for address in addresses[:-1]:
         try:
             return await _join_at(address, request, parsed, clock, timeout, timeout_factor, check_port)
-        except (Unavailable, DeadlineExceeded):
+        except Unavailable, DeadlineExceeded:
             continue
     return await _join_at(addresses[-1], request, parsed, clock, timeout, timeout_factor, check_port)
 
@@ -180,7 +178,7 @@ def _check_issued(credentials: Credentials, now: int) -> None:
         )
 
 
-async def _repeat(call: Callable[[], Awaitable[T]], kind: type[Unavailable], errors: list[Unavailable]) -> T:
+async def _repeat[T](call: Callable[[], Awaitable[T]], kind: type[Unavailable], errors: list[Unavailable]) -> T:
     """Return the result of `call`. Repeat the call after each error of `kind`, and append the error to `errors`."""
     while True:
         try:

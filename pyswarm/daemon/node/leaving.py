@@ -4,8 +4,6 @@ While the node's keys are locked or its state is damaged, its `Member` (pyswarm.
 case, `take_down` removes the containers and the relay.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Sequence
 from contextlib import suppress

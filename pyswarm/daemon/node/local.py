@@ -3,15 +3,13 @@
 Operations that only managers need are imported when they are called, because they load the manager's modules.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterable, Awaitable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from core.changes import Changes
 from core.errors import LEAVE_DELETES, FailedPrecondition, InvalidArgument, PyswarmError, Unavailable
@@ -88,7 +86,6 @@ _NO_LEADER_YET = (
 )
 _STARTING = "the manager is starting; try again in a moment"
 
-_Request = TypeVar("_Request", InitRequest, JoinRequest)
 
 log = logger("node")
 
@@ -279,7 +276,7 @@ class LocalNodeApi:
                 await asyncio.to_thread(remember_interfaces, *arguments, used)
             self._member.set_address_problem(await asyncio.to_thread(lost_address, *arguments))
             now = await asyncio.to_thread(node_addresses, *arguments)
-        except (PyswarmError, OSError):
+        except PyswarmError, OSError:
             return None  # no address is available at the moment
         return now if now != used else None
 
@@ -570,6 +567,6 @@ class LocalNodeApi:
             raise
 
 
-def _without_aliases(request: _Request) -> _Request:
+def _without_aliases[Request: (InitRequest, JoinRequest)](request: Request) -> Request:
     advertised, data_path = without_alias(request.advertise_addr), without_alias(request.data_path_addr)
     return replace(request, advertise_addr=advertised, data_path_addr=data_path)

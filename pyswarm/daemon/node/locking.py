@@ -1,7 +1,5 @@
 """Autolock: encrypt a manager's key file with the cluster's unlock key, and its Raft log with a key from that file."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import TYPE_CHECKING
 

@@ -24,7 +24,7 @@ class Machine:
     is_clone: bool = False
     """Whether the leader has found that another machine runs this node."""
 
-    def has_hardware_of(self, other: "Machine") -> bool:
+    def has_hardware_of(self, other: Machine) -> bool:
         if self.uuid != other.uuid:
             return False
         if not self.mac_addresses or not other.mac_addresses:
@@ -47,7 +47,7 @@ def load_machine(file: Path) -> Machine | None:
     try:
         fields = json.loads(file.read_text())
         return Machine(str(fields["id"]), fields["uuid"], tuple(fields["mac_addresses"]), bool(fields["is_clone"]))
-    except (OSError, ValueError, TypeError, KeyError):
+    except OSError, ValueError, TypeError, KeyError:
         return None
 
 

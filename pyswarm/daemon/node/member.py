@@ -1,7 +1,5 @@
 """The services of a node that belongs to a cluster: agent, manager role, certificate renewal and published ports."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Mapping

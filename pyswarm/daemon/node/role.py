@@ -1,7 +1,5 @@
 """Starts and stops the node's manager when the role in the node's certificate changes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from contextlib import suppress

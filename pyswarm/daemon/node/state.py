@@ -181,7 +181,7 @@ class StateDir:
         """Return the saved interface name of each IP address; empty if the file is missing or damaged."""
         try:
             return {str(address): str(name) for address, name in json.loads(self._interfaces.read_text()).items()}
-        except (OSError, ValueError, AttributeError):
+        except OSError, ValueError, AttributeError:
             return {}
 
     def save_interfaces(self, interfaces: Mapping[str, str]) -> None:

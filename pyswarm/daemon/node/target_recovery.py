@@ -183,6 +183,6 @@ async def _answers(manager: str, root: bytes) -> bool:
     try:
         async with asyncio.timeout(_CONTACT_SECONDS):
             await check_certificate_chain(bootstrap_address(manager), root)
-    except (PyswarmError, TimeoutError):
+    except PyswarmError, TimeoutError:
         return False
     return True

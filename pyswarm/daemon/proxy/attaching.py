@@ -240,7 +240,7 @@ def _parsed(body: bytes) -> Json | None:
             networking.child("EndpointsConfig")
             for ref, endpoint in (config["NetworkingConfig"].get("EndpointsConfig") or {}).items():
                 _check_endpoint(endpoint or {}, ref)
-    except (InvalidArgument, ValueError, KeyError, RecursionError):
+    except InvalidArgument, ValueError, KeyError, RecursionError:
         return None
     return config
 

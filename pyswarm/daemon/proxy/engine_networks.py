@@ -90,7 +90,7 @@ async def read_engine(request: web.Request, path: str, has_timeout: bool = True)
             engine.request("GET", path, request.match_info.get("version")) as engine_response,
         ):
             found = await engine_response.json()
-    except (EngineGone, aiohttp.ClientError, TimeoutError, ValueError):
+    except EngineGone, aiohttp.ClientError, TimeoutError, ValueError:
         return None
     if engine_response.status == 400:
         raise ApiError(400, found["message"])

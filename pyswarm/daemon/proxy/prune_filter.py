@@ -34,7 +34,7 @@ def _moment(text: str) -> int:
     """
     try:
         return int(float(text) * SECOND)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         pass
     try:
         return int(datetime.fromisoformat(text).timestamp()) * SECOND

@@ -6,7 +6,7 @@ contain passwords.
 
 from collections.abc import Mapping
 
-Shown = Mapping[str, "Shown | None"]
+type Shown = Mapping[str, Shown | None]
 """Maps the name of a field to the shown fields of its value, or to None for the whole value."""
 
 

@@ -7,11 +7,8 @@ support are refused.
 
 from collections.abc import Iterable, Mapping
 from enum import IntEnum
-from typing import TypeVar
 
 from core.errors import InvalidArgument
-
-E = TypeVar("E", bound=IntEnum)
 
 INT64_MAX = 2**63 - 1
 INT32_MAX = 2**31 - 1
@@ -99,7 +96,7 @@ class Fields:
             raise InvalidArgument(f"{name} must be a JSON object")
         return {_text(label, name): _text(item, f"{name}.{label}") for label, item in value.items()}
 
-    def choice(self, key: str, choices: Mapping[str, E], default: E) -> E:
+    def choice[E: IntEnum](self, key: str, choices: Mapping[str, E], default: E) -> E:
         """Return the choice that the request names. Return `default` if the value is absent or empty."""
         text = self.text(key)
         if not text:
@@ -109,11 +106,11 @@ class Fields:
             raise InvalidArgument(f"{self.name(key)}: {text!r} is not supported; valid values: {', '.join(choices)}")
         return found
 
-    def child(self, key: str) -> "Fields | None":
+    def child(self, key: str) -> Fields | None:
         value = self._take(key)
         return None if value is None else Fields(value, self.name(key))
 
-    def children(self, key: str) -> "list[Fields]":
+    def children(self, key: str) -> list[Fields]:
         name = self.name(key)
         return [Fields(item, f"{name}[{position}]") for position, item in enumerate(self.items(key))]
 

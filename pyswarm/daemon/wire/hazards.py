@@ -7,7 +7,6 @@ keys are ignored, because a newer client may send more.
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace
-from typing import TypeVar
 
 from core.errors import InvalidArgument, NotFound
 from core.model import (
@@ -34,7 +33,6 @@ from pyswarm.daemon.wire.releases import read_origin
 from pyswarm.daemon.wire.service import read_service_spec
 from pyswarm.daemon.wire.volumes import read_command, read_target_spec
 
-T = TypeVar("T", bound=StoreObject)
 _CHANGES = ProposedChanges.__optional_keys__
 """A proposal has at least one of these keys."""
 _ACTIONS = {action.name.lower(): action for action in VolumeAction}
@@ -121,7 +119,7 @@ def _service_names(view: View, refs: Iterable[str]) -> list[str]:
     return [service.spec.name for service in found if service is not None]
 
 
-def _find(view: View, kind: type[T], ref: str) -> T | None:
+def _find[T: StoreObject](view: View, kind: type[T], ref: str) -> T | None:
     with suppress(NotFound, InvalidArgument):
         return lookup(view, kind, ref) if ref else None
     return None

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from core.model import (
     BackupTarget,
@@ -34,17 +34,15 @@ from pyswarm.daemon.wire.teams import read_team_spec, show_team
 from pyswarm.daemon.wire.users import read_user_spec, show_user
 from pyswarm.daemon.wire.volumes import read_target_spec, show_target
 
-T = TypeVar("T", bound=StoreObject)
-
 
 @dataclass(frozen=True)
-class Codec(Generic[T]):
+class Codec[T: StoreObject]:
     read_spec: Callable[[object], Any]
     show: Callable[[T], Mapping[str, object]]
 
 
 @dataclass(frozen=True)
-class WireKind(Generic[T]):
+class WireKind[T: StoreObject]:
     kind: type[T]
     codec: Codec[T] | None = None
     """For `handlers.objects`. None if the JSON depends on other objects, so that the kind has its own handlers."""

@@ -12,11 +12,11 @@ def log_data(block: LogBlock, pack: Callable[[int, bytes], bytes], *, timestamps
     """Return the lines, each preceded by its time and details if requested. `pack` is `framed` or `unframed`."""
     texts: Iterable[bytes] = block.texts
     if details:
-        texts = map(add, block.for_sources(_details), texts)
+        texts = map(add, block.for_sources(_details), texts, strict=False)
     if timestamps:
-        texts = map(add, [f"{show_log_time(time)} ".encode() for time in block.timestamps], texts)
+        texts = map(add, [f"{show_log_time(time)} ".encode() for time in block.timestamps], texts, strict=False)
     streams = block.for_sources(lambda source: STDERR if source.stderr else STDOUT)
-    return b"".join(map(pack, streams, texts))
+    return b"".join(map(pack, streams, texts, strict=False))
 
 
 def _details(source: LogSource) -> bytes:

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterable
 from enum import IntEnum
-from typing import TypeVar
 
 from core.model import (
     Availability,
@@ -17,15 +16,13 @@ from core.model import (
     UpdateOrder,
 )
 
-E = TypeVar("E", bound=IntEnum)
-
 
 def api_name(member: IntEnum) -> str:
     """Return the name that Docker's API uses for `member`, such as `start-first` for START_FIRST."""
     return member.name.lower().replace("_", "-")
 
 
-def _by_name(members: Iterable[E]) -> dict[str, E]:
+def _by_name[E: IntEnum](members: Iterable[E]) -> dict[str, E]:
     return {api_name(member): member for member in members}
 
 

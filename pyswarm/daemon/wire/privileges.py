@@ -78,5 +78,5 @@ def _show_selinux(context: SELinuxContext) -> api.SELinuxContext:
 def _read_profile(seccomp: Fields) -> bytes:
     try:
         return base64.b64decode(seccomp.text("Profile"), validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise InvalidArgument(f"{seccomp.name('Profile')} must be base64") from None

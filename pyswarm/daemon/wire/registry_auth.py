@@ -23,6 +23,6 @@ def has_login(header: str) -> bool:
 def _decoded(header: str) -> dict[str, object] | None:
     try:
         credentials = json.loads(base64.b64decode(header, altchars=b"-_", validate=True)) if header else {}
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return credentials if isinstance(credentials, dict) else None

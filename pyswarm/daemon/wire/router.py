@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 from core.model import AcmeAccount, AcmeSettings, RouterSpec
 from manager.routing.image import build_of, default_image
@@ -12,8 +12,6 @@ from manager.state.store import View
 from pyswarm.common import api
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.json_types import show_meta
-
-S = TypeVar("S", RouterSpec, AcmeSettings)
 
 _SETTINGS = {
     "HTTPPort": "http_port",
@@ -76,7 +74,7 @@ def _show_account(account: AcmeAccount) -> api.AcmeAccount:
     return {"Directory": account.directory, "URL": account.url, "Email": account.email, "TermsURL": account.terms_url}
 
 
-def _changed(settings: S, names: Mapping[str, str], fields: Fields) -> S:
+def _changed[S: (RouterSpec, AcmeSettings)](settings: S, names: Mapping[str, str], fields: Fields) -> S:
     values = {
         name: _READERS[type(getattr(settings, name))](fields, key) for key, name in names.items() if fields.has(key)
     }

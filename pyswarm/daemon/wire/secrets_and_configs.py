@@ -72,7 +72,7 @@ def _show_spec(spec: SecretSpec | ConfigSpec, data: api.SecretSpec) -> api.Secre
 def read_base64(fields: Fields, key: str = "Data") -> bytes:
     try:
         return base64.b64decode(fields.text(key), validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise InvalidArgument(f"{key} must be base64") from None
 
 

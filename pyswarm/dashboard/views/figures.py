@@ -1,13 +1,12 @@
 """Cells and plots with CPU and memory."""
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Literal, TypeVar
+from typing import Literal
 
 from core.units import format_size
 from pyswarm.common import api
 from pyswarm.dashboard.views.parts import Cell, Column, View
 
-T = TypeVar("T")
 _Figures = api.ServiceUsage | api.TaskUsage | api.NodeUsage
 _Metric = Literal["CPU", "Memory"]
 _METRICS: Sequence[_Metric] = ("CPU", "Memory")
@@ -23,7 +22,7 @@ def show_size(size: int) -> str:
     return f"{number:.3g} {unit}" if number < 100 else f"{number:.0f} {unit}"
 
 
-def usage_columns(figures: Mapping[str, _Figures], key: Callable[[T], str]) -> list[Column[T]]:
+def usage_columns[T](figures: Mapping[str, _Figures], key: Callable[[T], str]) -> list[Column[T]]:
     """Return the columns CPU and Memory. `figures` maps the IDs that `key` returns to entries of `/pyswarm/stats`.
 
     The plots of a column have room for the largest of the figures, so that users can compare the rows.

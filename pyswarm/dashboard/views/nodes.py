@@ -25,6 +25,7 @@ def nodes_page(context: Context) -> View:
 def nodes_table(context: Context, nodes: list[api.Node], empty: str = "") -> View:
     """Return a table of nodes, those that are not ready first."""
     tasks = Counter(task["NodeID"] for task in context.cluster.tasks.values() if is_running(context.cluster, task))
+    usage: list[Column[api.Node]] = usage_columns(context.usage.nodes, lambda node: node["ID"])
     columns: list[Column[api.Node]] = [
         Column(
             "Node", lambda node: cell(_name(node), to=link("node", node["ID"])), lambda n: natural_sort_key(_name(n))
@@ -32,7 +33,7 @@ def nodes_table(context: Context, nodes: list[api.Node], empty: str = "") -> Vie
         Column("State", show_state, lambda node: str(show_state(node)["text"])),
         Column("Role", show_role, lambda node: str(show_role(node)["text"])),
         Column("Tasks", lambda node: str(tasks[node["ID"]]), lambda node: tasks[node["ID"]], is_number=True),
-        *usage_columns(context.usage.nodes, lambda node: node["ID"]),
+        *usage,
         Column("Address", lambda node: node["Status"].get("Addr", ""), is_minor=True),
         Column("Message", lambda node: node["Status"].get("Message", ""), is_minor=True),
     ]

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Generic, Literal, TypeVar
+from typing import TYPE_CHECKING, Literal
 from urllib.parse import quote, urlencode
 
 from pyswarm.dashboard.cluster import Cluster
@@ -11,7 +11,6 @@ from pyswarm.dashboard.usage import NO_USAGE, Usage
 if TYPE_CHECKING:
     from _typeshed import SupportsRichComparison
 
-T = TypeVar("T")
 Tone = Literal["", "good", "busy", "bad", "idle"]
 """What a state means for the user. The browser shows each tone as a colour and a shape."""
 View = dict[str, object]
@@ -50,11 +49,11 @@ class Context:
 
 
 @dataclass(frozen=True)
-class Column(Generic[T]):
+class Column[T]:
     title: str
     show: Callable[[T], Cell]
     """Returns the cell of an item: a text, or the result of `cell`."""
-    order: "Callable[[T], SupportsRichComparison] | None" = None
+    order: Callable[[T], SupportsRichComparison] | None = None
     """Returns the value by which the column sorts the items. Without it, users cannot sort by the column."""
     is_number: bool = False
     is_minor: bool = False
@@ -129,7 +128,7 @@ def unread(cluster: Cluster, path: str) -> View:
     return {"kind": "loading"}
 
 
-def table(
+def table[T](
     page: Page,
     columns: Sequence[Column[T]],
     items: Iterable[T],
@@ -167,7 +166,7 @@ def _has_text(shown: Cell) -> bool:
     return bool(shown and shown != cell(""))
 
 
-def _heading(page: Page, column: Column[T], chosen: str, descending: bool) -> View:
+def _heading[T](page: Page, column: Column[T], chosen: str, descending: bool) -> View:
     name = column.title.lower()
     shown: View = {"title": column.title}
     if column.is_number:

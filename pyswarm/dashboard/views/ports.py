@@ -97,7 +97,7 @@ def _reachable(host_ip: str, node: _Address | None) -> _Address | None:
 def _address(cluster: Cluster, node_id: str) -> _Address | None:
     try:
         address = ip_address(cluster.nodes[node_id]["Status"]["Addr"])
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return None
     return None if address.is_unspecified else address
 

@@ -60,11 +60,12 @@ def services_table(context: Context, services: Iterable[api.Service], title: str
         items = [item for found in cells if isinstance(found, dict) for item in views_in(found, "items")]
         return {"items": items} if items else ""
 
+    usage: list[Column[Row]] = usage_columns(context.usage.services, lambda row: row.id)
     columns: list[Column[Row]] = [
         Column("Service", lambda row: cell(row.name, to=link("service", row.name)), lambda r: natural_sort_key(r.name)),
         Column("Running", show_count, lambda row: row.status["Running"] - row.status["Desired"]),
         Column("Kind", lambda row: _kind(row.service), is_minor=True),
-        *usage_columns(context.usage.services, lambda row: row.id),
+        *usage,
         Column(
             "Image",
             lambda row: image_cell(context.cluster, row.service),

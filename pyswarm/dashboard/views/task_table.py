@@ -47,6 +47,7 @@ def tasks_table(context: Context, slots: Sequence[Slot], title: str = "Tasks", e
     def show_node(slot: Slot) -> Cell:
         return cell(node(slot), to=link("node", slot.task["NodeID"]) if node(slot) else "")
 
+    usage: list[Column[Slot]] = usage_columns(context.usage.tasks, lambda slot: slot.task["ID"])
     columns: list[Column[Slot]] = [
         Column("Task", show_name, order),
         Column("Run", lambda slot: run_of(cluster, slot.task), _newest_run_first, is_minor=True),
@@ -59,7 +60,7 @@ def tasks_table(context: Context, slots: Sequence[Slot], title: str = "Tasks", e
             if context.page.path[:1] == ("node",)
             else [Column("Node", show_node, lambda s: natural_sort_key(node(s)))]
         ),
-        *usage_columns(context.usage.tasks, lambda slot: slot.task["ID"]),
+        *usage,
         Column("Ports", lambda slot: task_ports(cluster, slot.task), is_minor=True),
         Column("Stop reason", lambda slot: why_stopped(slot.task), is_minor=True),
         Column("Last error", _show_error, lambda slot: -_failed_at(slot), is_minor=True),

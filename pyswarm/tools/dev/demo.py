@@ -158,7 +158,7 @@ def request(address: str, port: int) -> str | None:
         if response.status != OK:
             return None
         return response.read().decode(errors="replace").strip()
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return None
     finally:
         connection.close()

@@ -52,7 +52,7 @@ class Host:
         try:
             pid = int((self.disk / "pid").read_text())
             started = (self.disk / "started").read_text()
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             return None
         return pid if _start_time(pid) == started else None
 
@@ -229,7 +229,7 @@ class Host:
 
     def run(
         self, *command: str, check: bool = True, timeout: float = 60.0, input: bytes | None = None
-    ) -> "subprocess.CompletedProcess[bytes]":
+    ) -> subprocess.CompletedProcess[bytes]:
         """Run `command` inside the host.
 
         Raises LabError if it takes longer than `timeout` seconds, or if it fails and `check` is set.
@@ -348,7 +348,7 @@ def _start_time(pid: int) -> str | None:
     """
     try:
         fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return None
     return None if fields[0] in "ZX" else fields[19]
 

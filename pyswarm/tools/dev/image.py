@@ -56,6 +56,6 @@ def _libraries() -> list[Path]:
 def _docker(*arguments: str) -> bytes | None:
     try:
         done = subprocess.run(["docker", *arguments], stdin=subprocess.DEVNULL, capture_output=True, timeout=120)
-    except (FileNotFoundError, subprocess.TimeoutExpired):
+    except FileNotFoundError, subprocess.TimeoutExpired:
         return None
     return done.stdout if done.returncode == 0 else None

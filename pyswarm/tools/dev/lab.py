@@ -39,7 +39,7 @@ class LabConfig:
     subnet: IPv4Network = _SUBNET
 
     @classmethod
-    def from_environment(cls) -> "LabConfig":
+    def from_environment(cls) -> LabConfig:
         default = cls()
         name = os.environ.get("PYSWARM_DEV_NAME", default.name)
         if not (name.isalnum() and name.isascii() and len(name) <= 10):

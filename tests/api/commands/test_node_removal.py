@@ -36,7 +36,7 @@ class Hosts(VolumeAgents):
         if node is None:
             raise OperationFailed(f"{address.host}: no route to host")
 
-        def run(*command: str) -> "CompletedProcess[str]":
+        def run(*command: str) -> CompletedProcess[str]:
             assert command == ("leave",)
             asyncio.run_coroutine_threadsafe(self._leave(node.description.hostname), self._loop).result()
             return CompletedProcess(command, 0, "", "")

@@ -43,6 +43,6 @@ class ServedNode:
     async def try_to_join(self, token: str, address: str) -> Result:
         return await self.pyswarm.run("join", *self._addresses, "--token", "-", address, stdin=token)
 
-    async def join(self, manager: "ServedNode", role: str) -> None:
+    async def join(self, manager: ServedNode, role: str) -> None:
         joined = await self.try_to_join(await manager.token(role), manager.addr)
         assert joined.exit == 0, joined.stderr

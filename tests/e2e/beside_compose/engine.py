@@ -33,7 +33,7 @@ class Engine:
     def has_file(self, container: str, path: str) -> bool:
         return os.path.exists(self._host.path(f"/proc/{self._pid(container)}/root{path}"))
 
-    def shell(self, service: str, script: str) -> "subprocess.CompletedProcess[bytes]":
+    def shell(self, service: str, script: str) -> subprocess.CompletedProcess[bytes]:
         """Run the script in the service's container, as soon as it has one."""
 
         def containers() -> list[str]:

@@ -24,7 +24,7 @@ class ServiceWriter:
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._run, daemon=True)
 
-    def __enter__(self) -> "ServiceWriter":
+    def __enter__(self) -> ServiceWriter:
         self._thread.start()
         return self
 
@@ -54,7 +54,7 @@ class ServiceWriter:
         for manager in ("m1", "m2", "m3"):
             try:
                 self._cluster.api(manager).post("/services/create", spec)
-            except (PyswarmError, OSError):
+            except PyswarmError, OSError:
                 continue
             self.acknowledged.append(name)
             return True

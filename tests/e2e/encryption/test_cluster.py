@@ -211,7 +211,7 @@ def test_private_key_is_only_in_its_file(cluster: Cluster) -> None:
 def read_if_present(path: Path) -> bytes:
     try:
         return path.read_bytes() if path.is_file() else b""
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return b""
 
 

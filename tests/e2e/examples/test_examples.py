@@ -81,7 +81,7 @@ def targets(cluster: Cluster) -> list[Any]:
         with urlopen(f"http://{cluster.host('m1').address}:{PROMETHEUS}/api/v1/targets?state=active") as response:
             found: list[Any] = json.load(response)["data"]["activeTargets"]
             return found
-    except (URLError, ConnectionError):
+    except URLError, ConnectionError:
         return []
 
 

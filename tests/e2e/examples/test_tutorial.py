@@ -32,7 +32,7 @@ class Reader:
         for host in hosts:
             step.check(partial(self._run, step.text, host))
 
-    def _run(self, commands: str, host: str) -> "subprocess.CompletedProcess[bytes]":
+    def _run(self, commands: str, host: str) -> subprocess.CompletedProcess[bytes]:
         script = f"exec 2>&1; cd {self._folder}\n{commands.replace(TOKEN, self._token)}"
         done = self._cluster.host(host).run(*SHELL, script, check=False, timeout=180)
         if token := re.search(r"SWMTKN-\S+", done.stdout.decode()):

@@ -63,6 +63,6 @@ def make_bundle(folder: Path, archive: bytes, task: Task, image: Mapping[str, An
     return config
 
 
-def run_bundle(folder: Path, runtime: str, task: Task) -> "subprocess.CompletedProcess[str]":
+def run_bundle(folder: Path, runtime: str, task: Task) -> subprocess.CompletedProcess[str]:
     command = [*_UNSHARE, "sh", "-ec", _RUN, runtime, task.id]
     return subprocess.run(command, cwd=folder, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60)

@@ -67,7 +67,7 @@ def processes(cluster: Cluster, service: str) -> str:
 
 
 class Terminal:
-    def __init__(self, controller: int, process: "subprocess.Popen[bytes]") -> None:
+    def __init__(self, controller: int, process: subprocess.Popen[bytes]) -> None:
         self.controller = controller
         self.process = process
         self.screen = b""

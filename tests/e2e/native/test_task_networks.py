@@ -6,7 +6,7 @@ import tempfile
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -23,7 +23,6 @@ from worker.task_errors import TaskError
 
 pytestmark = pytest.mark.lab
 
-T = TypeVar("T")
 HERE, OUTSIDE = "192.168.55.1", "192.168.55.2"
 SUBNETS = (Subnet("10.7.0.0/24", "10.7.0.1"), Subnet("fd00:7::/64", "fd00:7::1"))
 BACK = KnownNetwork("back000000000000", NetworkSettings("back", 4096, SUBNETS))
@@ -43,7 +42,7 @@ class Node:
         stack.callback(lambda: self.run(self.host.close()))
         self.restart()
 
-    def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         return self.namespace.call(asyncio.run, coroutine)
 
     def restart(self) -> None:
@@ -52,7 +51,7 @@ class Node:
         self.networks = TaskNetworks(self.host)
         self.run(self.networks.start(list(self._root.iterdir())))
 
-    def start(self, name: str, *ports: PortConfig, attachments: tuple[Attachment, ...] = ()) -> "Started":
+    def start(self, name: str, *ports: PortConfig, attachments: tuple[Attachment, ...] = ()) -> Started:
         """Connect a task that answers on port 80."""
         (folder := self._root / name).mkdir()
         connection = self.run(self.networks.connect(Task(id=name, ports=ports), attachments, folder, name))

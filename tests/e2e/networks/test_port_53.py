@@ -124,7 +124,7 @@ def wait_for_published_server(cluster: Cluster) -> None:
     def respond() -> str:
         try:
             return dns.query.udp(dns.message.make_query("outside.example", "A"), host.address, 0.5).to_text()
-        except (OSError, dns.exception.Timeout):
+        except OSError, dns.exception.Timeout:
             return ""
 
     wait_for("the published port answers", lambda: OUTSIDE in respond() and accepts(host.address, 53))

@@ -136,7 +136,7 @@ def _body(connection: HTTPConnection, path: str) -> str:
         connection.request("GET", path)
         response = connection.getresponse()
         return response.read().decode().strip() if response.status == 200 else ""
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return ""
     finally:
         connection.close()

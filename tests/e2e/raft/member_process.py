@@ -139,5 +139,5 @@ class Process:
             async with asyncio.timeout(2):
                 response: dict[str, Any] = await self.ask("status")
                 return response
-        except (OSError, Refused):
+        except OSError, Refused:
             return {}

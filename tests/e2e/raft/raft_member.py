@@ -88,7 +88,7 @@ def unpacked(number: int) -> tuple[int, int]:
 class Responses:
     """Answers the requests on the member's socket. The field `ask` of a request names the method to call."""
 
-    def __init__(self, raft: "RaftNode", tally: Tally, disk: Disk) -> None:
+    def __init__(self, raft: RaftNode, tally: Tally, disk: Disk) -> None:
         self._raft = raft
         self._tally = tally
         self._disk = disk

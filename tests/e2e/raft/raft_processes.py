@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import asdict, replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from core.ids import new_id
 from pyswarm.tools.dev.network import Switch
@@ -22,7 +22,6 @@ from tests.support.lab.cluster import CONFIG
 from tests.support.raft.managers import Authority
 from tests.support.waiting import TIMEOUT
 
-T = TypeVar("T")
 SIZE = 3
 TIMING = Timing(snapshot_entries=200, keep_entries=50)
 """Settings with frequent snapshots, so that processes are often killed while they write a snapshot."""
@@ -99,7 +98,7 @@ class World:
     def running(self) -> list[Process]:
         return [member for member in self.members if member.running]
 
-    async def until(self, what: str, condition: Callable[[], Awaitable[T]]) -> T:
+    async def until[T](self, what: str, condition: Callable[[], Awaitable[T]]) -> T:
         end = asyncio.get_running_loop().time() + TIMEOUT
         while not (value := await condition()):
             if asyncio.get_running_loop().time() > end:
@@ -131,7 +130,7 @@ class World:
 
         await self.until(f"{member.name} catches up", there)
 
-    async def log_of(self, member: Process) -> "array[int]":
+    async def log_of(self, member: Process) -> array[int]:
         """Return the commands that the member has applied, in order."""
         return array("Q", base64.b64decode((await member.ask("log"))["applied"]))
 

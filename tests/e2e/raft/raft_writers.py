@@ -137,7 +137,7 @@ def check_read(acknowledged: list[int], latest: dict[str, int]) -> None:
         assert latest.get(str(writer), 0) >= number, f"a read misses write {number} of writer {writer}: {latest}"
 
 
-def lost(acknowledged: list[int], log: "array[int]") -> int:
+def lost(acknowledged: list[int], log: array[int]) -> int:
     """Return the number of acknowledged writes that are missing in `log`."""
     there = set(map(unpacked, log))
     return sum(
@@ -145,9 +145,9 @@ def lost(acknowledged: list[int], log: "array[int]") -> int:
     )
 
 
-async def agreed_log(world: World) -> "array[int]":
+async def agreed_log(world: World) -> array[int]:
 
-    async def agreed() -> "list[array[int]]":
+    async def agreed() -> list[array[int]]:
         try:
             logs = [await world.log_of(member) for member in world.members]
         except OSError:  # a member is still starting

@@ -43,7 +43,7 @@ def laptop(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterat
         yield laptop
 
 
-def run(laptop: Laptop, *arguments: str, input: bytes = b"", **more) -> "subprocess.CompletedProcess[bytes]":
+def run(laptop: Laptop, *arguments: str, input: bytes = b"", **more) -> subprocess.CompletedProcess[bytes]:
     return subprocess.run([PYSWARM, *arguments], env=laptop.environment, input=input, capture_output=True, **more)
 
 

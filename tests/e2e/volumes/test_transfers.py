@@ -74,7 +74,7 @@ class Pair:
         return await transfers.jobs[kind](replace(SEND, kind=kind, **fields), self.reports.append)
 
     @asynccontextmanager
-    async def receiving(self, **fields: Any) -> AsyncIterator["asyncio.Future[VolumeJobStatus]"]:
+    async def receiving(self, **fields: Any) -> AsyncIterator[asyncio.Future[VolumeJobStatus]]:
         reports: list[VolumeJobStatus] = []
         run = self._receiver.jobs[VolumeJobKind.RECEIVE]
         job = asyncio.ensure_future(run(replace(RECEIVE, **fields), reports.append))

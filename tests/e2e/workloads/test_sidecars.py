@@ -141,7 +141,7 @@ def kill(cluster: Cluster, host: str, task: str) -> None:
         try:
             if container in Path(f"/proc/{pid}/cgroup").read_text():
                 os.kill(pid, signal.SIGKILL)
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             continue
 
 

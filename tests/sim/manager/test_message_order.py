@@ -96,7 +96,7 @@ class Node:
         )
 
     @asynccontextmanager
-    async def _connect(self, addr, timeouts) -> AsyncIterator["Node"]:
+    async def _connect(self, addr, timeouts) -> AsyncIterator[Node]:
         yield self
 
     def _record(self, batch: Message) -> None:

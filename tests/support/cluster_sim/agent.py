@@ -44,7 +44,7 @@ class HeldTask:
 
 
 class SimAgent:
-    def __init__(self, world: "World", node_id: str, description: NodeDescription) -> None:
+    def __init__(self, world: World, node_id: str, description: NodeDescription) -> None:
         self.id = node_id
         self.description = description
         self.address = "192.0.2.1"

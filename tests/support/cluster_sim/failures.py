@@ -1,7 +1,6 @@
 """Random failures and changes of nodes, engines, containers and managers."""
 
 from dataclasses import replace
-from typing import TypeVar
 
 from core.model import Availability, NodeState
 from tests.support.cluster_sim.agent import SimAgent
@@ -13,8 +12,6 @@ MIN_NODES = 3
 LONGEST_STALL = 600
 """Seconds."""
 _STALLS = (*range(1, 27), 60, 200, LONGEST_STALL)
-
-T = TypeVar("T")
 
 
 class Failures:
@@ -100,7 +97,7 @@ class Failures:
     def _agents(self) -> list[SimAgent]:
         return [agent for agent in self._world.agents.values() if self._world.in_cluster(agent)]
 
-    def _pick(self, items: list[T]) -> T | None:
+    def _pick[T](self, items: list[T]) -> T | None:
         return self._rng.choice(items) if items else None
 
 

@@ -21,7 +21,7 @@ MAX_COPY_TIME = 4 * SECOND
 
 
 class ImageAgent(SimAgent):
-    def __init__(self, world: "World", node_id: str, description: NodeDescription) -> None:
+    def __init__(self, world: World, node_id: str, description: NodeDescription) -> None:
         super().__init__(world, node_id, description)
         self.blobs: set[str] = set()
         self.uploads: set[str] = set()

@@ -32,7 +32,7 @@ class _Wait:
 
 
 class NetworkRules:
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self._world = world
         self._starts: dict[str, _Wait] = {}
         self._stops: dict[str, _Wait] = {}
@@ -93,7 +93,7 @@ class NetworkRules:
             self.checked["stop"] += 1
             assert peer is None or not peer.serving, f"{task.id} stops, but {agent.id} still uses it in {network_id}"
 
-    def _others(self, task: Task, waits: dict[str, _Wait]) -> "Iterator[tuple[SimAgent, str, NetworkPeer | None]]":
+    def _others(self, task: Task, waits: dict[str, _Wait]) -> Iterator[tuple[SimAgent, str, NetworkPeer | None]]:
         """Yield (agent, network id, entry for the task) for each agent that must know the task.
 
         Yield nothing if the task has already waited for LIMIT.

@@ -39,7 +39,7 @@ class _Timer:
 class SimClock:
     """The leader's steady clock, for the product's code."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self._world = world
 
     def now(self) -> int:
@@ -51,7 +51,7 @@ class SimClock:
         return timer
 
 
-def lead(world: "World") -> NetworkFeed:
+def lead(world: World) -> NetworkFeed:
     """Return a new leader's `NetworkFeed`, built from the store alone."""
     clock = SimClock(world)
     store = world.cluster.store
@@ -65,7 +65,7 @@ def lead(world: "World") -> NetworkFeed:
 class HeldNetworks:
     """The networks on one node. They stay as they are while the node is disconnected."""
 
-    def __init__(self, world: "World", node_id: str, on_applied: Callable[[], None]) -> None:
+    def __init__(self, world: World, node_id: str, on_applied: Callable[[], None]) -> None:
         self._on_applied = on_applied
         self.peers: dict[str, dict[str, NetworkPeer]] = {}
         """The peers that the node has received, by network id and task id."""

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 class NodeKeys:
     """The node's keys. Like a real node, it gets its first key with its first encrypted network."""
 
-    def __init__(self, world: "World", node_id: str) -> None:
+    def __init__(self, world: World, node_id: str) -> None:
         self.report: TunnelReport | None = None
         self._world = world
         self._node_id = node_id
@@ -41,7 +41,7 @@ class NodeKeys:
         return f"{self._node_id}/{self._made}".encode().ljust(KEY_SIZE)
 
 
-def store_report(world: "World", node_id: str, report: TunnelReport) -> None:
+def store_report(world: World, node_id: str, report: TunnelReport) -> None:
     def write(tx: Transaction) -> None:
         update(tx, node_id, partial(with_report, tx, report=report))
 
@@ -49,7 +49,7 @@ def store_report(world: "World", node_id: str, report: TunnelReport) -> None:
     world.cluster.write(write)
 
 
-def allow_switch(world: "World", node_id: str, key: bytes) -> None:
+def allow_switch(world: World, node_id: str, key: bytes) -> None:
     """Store the permission. Each node that is not down and has this node as a peer must have the key."""
     store = world.cluster.store
     world.network_rules.checked["switch"] += 1
@@ -62,7 +62,7 @@ def allow_switch(world: "World", node_id: str, key: bytes) -> None:
     world.cluster.write(lambda tx: update(tx, node_id, partial(with_switch, next_key=key)))
 
 
-def _share(world: "World", network_id: str, *node_ids: str) -> bool:
+def _share(world: World, network_id: str, *node_ids: str) -> bool:
     """Return whether the network is encrypted, and the nodes exchange packets in it."""
     store = world.cluster.store
     network = store.network(network_id)
@@ -79,7 +79,7 @@ def _share(world: "World", network_id: str, *node_ids: str) -> bool:
     return any(has_tasks) if network.spec.ingress else all(has_tasks)
 
 
-def check_tunnels(world: "World") -> None:
+def check_tunnels(world: World) -> None:
     """Check a settled cluster: rotations have ended, and nodes have exactly the keys that their peers use."""
     store = world.cluster.store
     addresses = [node.tunnel.address for node in store.nodes() if node.tunnel]

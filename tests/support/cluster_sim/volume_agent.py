@@ -54,7 +54,7 @@ def names_of(task: Task) -> list[str]:
 
 
 class VolumeAgent:
-    def __init__(self, world: "World", agent: "SimAgent") -> None:
+    def __init__(self, world: World, agent: SimAgent) -> None:
         self.world = world
         self.agent = agent
         self.disk = Disk()

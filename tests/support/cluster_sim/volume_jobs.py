@@ -24,7 +24,7 @@ Run = Generator[int, None, VolumeJobStatus]
 Ready = Callable[[], None]
 
 
-def run(node: "VolumeAgent", job: VolumeJob, ready: Ready) -> Run:
+def run(node: VolumeAgent, job: VolumeJob, ready: Ready) -> Run:
     """Run the job. `ready` reports `is_ready`. Raises VolumeError."""
     match job.kind:
         case VolumeJobKind.RECEIVE:
@@ -42,7 +42,7 @@ def run(node: "VolumeAgent", job: VolumeJob, ready: Ready) -> Run:
     return _send(node, job)
 
 
-def _work(node: "VolumeAgent") -> Generator[int, None, None]:
+def _work(node: VolumeAgent) -> Generator[int]:
     world = node.world
     yield world.rng.randrange(LONGEST_STEP)
     if world.rng.random() < FAILURE_RATE and not world.failures_ended:
@@ -50,7 +50,7 @@ def _work(node: "VolumeAgent") -> Generator[int, None, None]:
         raise VolumeError("no space left on device")
 
 
-def _read(node: "VolumeAgent", job: VolumeJob) -> frozenset[int]:
+def _read(node: VolumeAgent, job: VolumeJob) -> frozenset[int]:
     """Return the volume's rows. Its containers write again at once, so no copy of a volume in use is up to date."""
     if not node.disk.has(job.name, Marker(job.volume_id, job.generation)):
         raise VolumeError(f"this node does not have the current data of volume {job.name}")
@@ -60,7 +60,7 @@ def _read(node: "VolumeAgent", job: VolumeJob) -> frozenset[int]:
     return rows
 
 
-def _common_time(node: "VolumeAgent", job: VolumeJob) -> Generator[int, None, int]:
+def _common_time(node: VolumeAgent, job: VolumeJob) -> Generator[int, None, int]:
     """Wait for the jobs of the partners, and return the time of their copies."""
     if not job.partners:
         return node.agent.system_time()
@@ -71,13 +71,13 @@ def _common_time(node: "VolumeAgent", job: VolumeJob) -> Generator[int, None, in
     return max(arrivals.values())
 
 
-def _pull(node: "VolumeAgent", job: VolumeJob) -> None:
+def _pull(node: VolumeAgent, job: VolumeJob) -> None:
     if any(item.image.startswith("missing:") for item in job.images):
         raise VolumeError("No such image")
     node.agent.pulled.update(item.image for item in job.images)
 
 
-def _receive(node: "VolumeAgent", job: VolumeJob, ready: Ready) -> Run:
+def _receive(node: VolumeAgent, job: VolumeJob, ready: Ready) -> Run:
     yield from _work(node)
     _pull(node, job)
     ready()
@@ -85,7 +85,7 @@ def _receive(node: "VolumeAgent", job: VolumeJob, ready: Ready) -> Run:
         yield 3600 * SECOND
 
 
-def _send_last(node: "VolumeAgent", job: VolumeJob) -> Run:
+def _send_last(node: VolumeAgent, job: VolumeJob) -> Run:
     with _hold(node, job.name):
         _check_unused(node, job.name)
         status = yield from _send(node, job)
@@ -93,13 +93,13 @@ def _send_last(node: "VolumeAgent", job: VolumeJob) -> Run:
     return status
 
 
-def _check_unused(node: "VolumeAgent", name: str) -> None:
+def _check_unused(node: VolumeAgent, name: str) -> None:
     if node.users(name):
         raise VolumeError(f"a container uses volume {name} on its old node")
 
 
 @contextmanager
-def _hold(node: "VolumeAgent", name: str) -> Iterator[None]:
+def _hold(node: VolumeAgent, name: str) -> Iterator[None]:
     node.holds[name] += 1
     try:
         yield
@@ -107,7 +107,7 @@ def _hold(node: "VolumeAgent", name: str) -> Iterator[None]:
         node.holds[name] -= 1
 
 
-def _send(node: "VolumeAgent", job: VolumeJob) -> Run:
+def _send(node: VolumeAgent, job: VolumeJob) -> Run:
     at = yield from _common_time(node, job)
     rows = _read(node, job)
     copy = Copy(job.name, job.copy_id, CopyKind.STANDBY if job.copy_id == STANDBY else CopyKind.INCOMING, at=at)
@@ -125,14 +125,14 @@ def _send(node: "VolumeAgent", job: VolumeJob) -> Run:
     return VolumeJobStatus(data_at=at)
 
 
-def _receiver(node: "VolumeAgent", job: VolumeJob) -> "VolumeAgent":
+def _receiver(node: VolumeAgent, job: VolumeJob) -> VolumeAgent:
     peer = node.world.agents[job.peer_id]
     if not (node.agent.connected and peer.connected and peer.volumes.accepts(job.ticket)):
         raise VolumeError(f"{job.peer_id} does not accept the data")
     return peer.volumes
 
 
-def _back_up(node: "VolumeAgent", job: VolumeJob, ready: Ready) -> Run:
+def _back_up(node: VolumeAgent, job: VolumeJob, ready: Ready) -> Run:
     yield from _work(node)
     if settings_of(job.labels).backup_mode is BackupMode.STOP and node.users(job.name):
         with _hold(node, job.name):
@@ -150,20 +150,20 @@ def location(node_id: str, url: str) -> str:
     return f"{node_id}:{url}" if url.startswith(LOCAL_FOLDER) else url
 
 
-def _repository(node: "VolumeAgent", job: VolumeJob) -> dict[BackupSnapshot, frozenset[int]]:
+def _repository(node: VolumeAgent, job: VolumeJob) -> dict[BackupSnapshot, frozenset[int]]:
     repository = node.world.repositories.get(location(node.agent.id, job.repository), {})
     if all(snapshot.at < job.data_at for snapshot in repository):
         raise VolumeError("the repository lacks the newest backup")
     return repository
 
 
-def _check_backup(node: "VolumeAgent", job: VolumeJob) -> Run:
+def _check_backup(node: VolumeAgent, job: VolumeJob) -> Run:
     yield node.world.rng.randrange(LONGEST_STEP)
     _repository(node, job)
     return VolumeJobStatus(is_remote=not job.repository.startswith(LOCAL_FOLDER))
 
 
-def _restore(node: "VolumeAgent", job: VolumeJob) -> Run:
+def _restore(node: VolumeAgent, job: VolumeJob) -> Run:
     _pull(node, job)
     node.disk.copies.pop((job.name, INCOMING), None)
     yield from _work(node)
@@ -179,7 +179,7 @@ def _restore(node: "VolumeAgent", job: VolumeJob) -> Run:
     return VolumeJobStatus()
 
 
-def _remove(node: "VolumeAgent", job: VolumeJob) -> Run:
+def _remove(node: VolumeAgent, job: VolumeJob) -> Run:
     yield from _work(node)
     if not job.copy_id:
         while users := node.users(job.name):

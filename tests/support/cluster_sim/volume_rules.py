@@ -41,7 +41,7 @@ class _History:
 
 
 class VolumeRules:
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self.outcomes: Counter[str] = Counter()
         """Counts what has happened to volumes."""
         self.arrivals: dict[str, dict[str, int]] = {}

@@ -283,7 +283,7 @@ class VolumeUsers(Users):
         command = VolumeCommand(action, name, node_is_off=self._rng.random() < (0.5 if is_down else 0.05), **fields)
         try:
             cluster.write(lambda tx: commands.apply(tx, command, cluster.new_id(), cluster.now))
-        except (AlreadyExists, FailedPrecondition, NotFound):
+        except AlreadyExists, FailedPrecondition, NotFound:
             return False
         cluster.settle()
         return True

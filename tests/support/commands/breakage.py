@@ -70,7 +70,7 @@ class Breakage:
         await self.cluster.write(lambda tx: tx.update(replace(node, **fields)))
 
     @asynccontextmanager
-    async def open(self, node_id: str, request: StreamRequest) -> AsyncIterator["Breakage"]:
+    async def open(self, node_id: str, request: StreamRequest) -> AsyncIterator[Breakage]:
         yield self
 
     async def receive(self) -> StreamFrame:

@@ -84,7 +84,7 @@ class PyswarmCli:
         return result
 
     @asynccontextmanager
-    async def on_a_terminal(self, *arguments: str, columns: int = 100) -> "AsyncIterator[Terminal]":
+    async def on_a_terminal(self, *arguments: str, columns: int = 100) -> AsyncIterator[Terminal]:
         async with on_a_terminal([*COMMAND, *arguments], self._environment, columns) as terminal:
             yield terminal
 
@@ -92,7 +92,7 @@ class PyswarmCli:
 @asynccontextmanager
 async def on_a_terminal(
     command: Sequence[str], environment: Mapping[str, str], columns: int = 100
-) -> "AsyncIterator[Terminal]":
+) -> AsyncIterator[Terminal]:
     """Run `command` on a terminal until the end of the block, then kill the command."""
     ours, theirs = pty.openpty()
     fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("HHHH", 24, columns, 0, 0))

@@ -4,7 +4,7 @@ Node and manager run their real code, but the node calls the manager directly, w
 """
 
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from core.ids import new_id
 from core.model import Task
@@ -38,9 +38,6 @@ class NodeContext:
         return {"x509_pem_cert": [self._certificate]}
 
 
-T = TypeVar("T")
-
-
 class DirectAttachments(NodeAttachments):
     """Calls the manager's RPCs directly, as the node `node_id`."""
 
@@ -50,7 +47,7 @@ class DirectAttachments(NodeAttachments):
         self._context = NodeContext(node_id)
         self._servicer = AttachmentsServicer(cluster.store, cluster.replicator, _at_once)
 
-    async def _ask(self, call: Callable[[Any], Awaitable[T]]) -> T:
+    async def _ask[T](self, call: Callable[[Any], Awaitable[T]]) -> T:
         return await call(self)
 
     def __getattr__(self, name: str) -> Any:

@@ -102,7 +102,7 @@ class FakeSession:
         for report in self.reports()[-1:]:
             self.send(status_ack=pb.StatusAck(sequence=report.sequence))
 
-    async def until(self, condition: Callable[["FakeSession"], object]) -> None:
+    async def until(self, condition: Callable[[FakeSession], object]) -> None:
         """Acknowledge every report until `condition` holds."""
         while not condition(self):
             await self._changed.wait()
@@ -119,7 +119,7 @@ class FakeSession:
 
     def _assign(
         self,
-        kind: "pb.Assignments.Kind",
+        kind: pb.Assignments.Kind,
         tasks: Collection[Task],
         removed: Collection[str],
         released: Collection[str] = (),

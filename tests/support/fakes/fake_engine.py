@@ -45,7 +45,7 @@ class FakeEngine:
         self._socket.unlink()
 
     @asynccontextmanager
-    async def serving(self) -> AsyncIterator["FakeEngine"]:
+    async def serving(self) -> AsyncIterator[FakeEngine]:
         app = web.Application(middlewares=[self._check_version])
         app.router.add_get("/version", self._send_version)
         versioned = r"/{version:(v[\d.]+/)?}"

@@ -33,9 +33,9 @@ class Script:
 
 @dataclass(slots=True)
 class FakeContainer:
-    ended: "asyncio.Future[int]"
+    ended: asyncio.Future[int]
     """The exit code."""
-    unhealthy: "asyncio.Future[str]"
+    unhealthy: asyncio.Future[str]
     """The output of the failed health check."""
     address: str
     started: bool = False
@@ -82,7 +82,7 @@ class FakeExecutor:
     def on_change(self, callback: Callable[[], None]) -> None:
         self._callbacks.append(callback)
 
-    def controller(self, task: Task) -> "FakeController":
+    def controller(self, task: Task) -> FakeController:
         return FakeController(self, task.id, self._script(task) if self._script is not None else Script())
 
     async def adopted(self) -> Collection[str]:
@@ -195,7 +195,7 @@ class FakeController:
         if container is not None:
             _end(container.ended, 137)
 
-    async def logs(self, options: LogOptions) -> AsyncGenerator[Iterable[LogLine], None]:
+    async def logs(self, options: LogOptions) -> AsyncGenerator[Iterable[LogLine]]:
         container = self._executor.containers.get(self._task_id)
         if container is None:
             return
@@ -212,6 +212,6 @@ class FakeController:
         return container
 
 
-def _end(ended: "asyncio.Future[int]", code: int) -> None:
+def _end(ended: asyncio.Future[int], code: int) -> None:
     if not ended.done():
         ended.set_result(code)

@@ -11,7 +11,7 @@ from tests.support.fakes.warp import WarpLoop
 _PRECISION = 1e-6
 """Seconds. Because of rounding errors, the clock can be slightly behind a timer that is due."""
 
-_program: ContextVar["Program | None"] = ContextVar("program", default=None)
+_program: ContextVar[Program | None] = ContextVar("program", default=None)
 
 
 class ProgramLoop(WarpLoop):
@@ -47,7 +47,7 @@ class Program:
         self.computed = 0.0
         """The total CPU time in simulated seconds."""
 
-    def create_task(self, work: Coroutine[Any, Any, Any]) -> "asyncio.Task[Any]":
+    def create_task(self, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
         context = copy_context()
         context.run(_program.set, self)
         return self._loop.create_task(work, context=context)

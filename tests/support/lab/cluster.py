@@ -112,7 +112,7 @@ class Cluster:
             output = process.communicate()[0]
         assert process.returncode == 0, output
 
-    def start_dev(self, *arguments: str) -> "subprocess.Popen[str]":
+    def start_dev(self, *arguments: str) -> subprocess.Popen[str]:
         """Start `pyswarm dev` on this machine. Its standard output includes its errors."""
         config = self.lab.config
         own = {"NAME": config.name, "ROOT": str(config.root), "SUBNET": str(config.subnet)}
@@ -199,7 +199,7 @@ class Cluster:
                     continue
                 try:
                     nodes = self.nodes(host.name)
-                except (PyswarmError, OSError):  # ask the next manager
+                except PyswarmError, OSError:  # ask the next manager
                     continue
                 for name, node in nodes.items():
                     if (node.get("ManagerStatus") or {}).get("Leader"):
@@ -317,7 +317,7 @@ def ignoring_errors(condition: Callable[[], Any]) -> Callable[[], Any]:
     def ask() -> Any:
         try:
             return condition()
-        except (PyswarmError, TimeoutError):
+        except PyswarmError, TimeoutError:
             return None
 
     return ask
@@ -327,7 +327,7 @@ PYSWARM = str(Path(sys.executable).with_name("pyswarm"))
 """The path of pyswarm, for `Host.command`. The PATH of the tests' process may lack pyswarm."""
 
 
-def end(process: "subprocess.Popen[Any]") -> None:
+def end(process: subprocess.Popen[Any]) -> None:
     """End a program that was started with `Host.command`.
 
     The program is a child of `process`, and `process` does not forward signals.
@@ -365,7 +365,7 @@ def fetch(address: str, port: int, timeout: float = 2.0) -> str:
         connection.request("GET", "/")
         response = connection.getresponse()
         return response.read().decode().strip() if response.status == 200 else ""
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         time.sleep(0.05)
         return ""
     finally:
@@ -396,7 +396,7 @@ def new_hosts(
             subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=711", "tmpfs", CONFIG.root], check=True)
         lab.up(managers, workers, hardened=hardened, native=native, disk_size=disk_size)
         yield Cluster(lab)
-    except (Exception, pytest.fail.Exception):
+    except Exception, pytest.fail.Exception:
         print(daemon_logs(), flush=True)  # the hosts are gone when pytest writes its report
         raise
     finally:

@@ -35,7 +35,7 @@ class Container:
         self.host = host
         self.pid = str(pid or int(host.run("docker", "inspect", "-f", "{{.State.Pid}}", container_id).stdout))
 
-    def begin(self, script: str) -> "subprocess.Popen[bytes]":
+    def begin(self, script: str) -> subprocess.Popen[bytes]:
         """Start a shell script in the container, and return its process with pipes."""
         command = self.host.command("nsenter", "-t", self.pid, "-m", "-n", "--", "sh", "-c", script)
         return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)

@@ -54,7 +54,7 @@ def postgres_flags(name: str, port: int, volume: str, labels: Mapping[str, str] 
 
 def create_postgres(
     cluster: Cluster, name: str, port: int, volume: str, *flags: str, labels: Mapping[str, str] | None = None
-) -> "Database":
+) -> Database:
     """Create the service `name`, wait until it answers, and create the table for `Database.writing`.
 
     `labels` are the volume's labels, and `flags` are further flags of `service create`.
@@ -116,7 +116,7 @@ class Database:
         self.query(f"SELECT bt_index_check(oid, true) {own} = 'i'")
 
     @contextmanager
-    def writing(self, pause: float = 0.05) -> Iterator["Writer"]:
+    def writing(self, pause: float = 0.05) -> Iterator[Writer]:
         """Insert rows until the block ends, with `pause` seconds between them. The block begins after the first row."""
         writer = Writer(self, first=max(self.rows(), default=0) + 1, pause=pause)
         thread = threading.Thread(target=writer.run)
@@ -194,7 +194,7 @@ class Writer:
             psql.kill()
             self._error = psql.stderr.read().decode().strip() or "no answer"
 
-    def _insert(self, psql: "subprocess.Popen[bytes]", number: int) -> bool:
+    def _insert(self, psql: subprocess.Popen[bytes], number: int) -> bool:
         # psql prints the number only after the commit has succeeded.
         psql.stdin.write(f"INSERT INTO numbers VALUES ({number});\n\\echo {number}\n".encode())
         answered, _, _ = select.select([psql.stdout], [], [], _ANSWER_SECONDS)

@@ -6,7 +6,6 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
-from typing import TypeVar
 
 from pyswarm.tools.dev import Host
 from tests.support.lab.containers import Container
@@ -15,14 +14,12 @@ from tests.support.system.namespaces import udp_client, udp_server
 from tests.support.waiting import wait_for
 from worker.network.namespace import call_in
 
-T = TypeVar("T")
 
-
-def on_host(host: Host, function: Callable[[], T]) -> T:
+def on_host[T](host: Host, function: Callable[[], T]) -> T:
     return call_in(Path(f"/proc/{host.pid}/ns/net"), function, host.name)
 
 
-def in_container(container: Container, function: Callable[[], T]) -> T:
+def in_container[T](container: Container, function: Callable[[], T]) -> T:
     return call_in(container.host.path(f"/proc/{container.pid}/ns/net"), function, container.id)
 
 

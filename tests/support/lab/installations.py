@@ -19,7 +19,7 @@ class Command:
     source: Path = PROJECT
     variables: dict[str, str] = field(default_factory=dict)
 
-    def with_variables(self, **variables: str) -> "Command":
+    def with_variables(self, **variables: str) -> Command:
         return replace(self, variables=self.variables | variables)
 
     def run(self, *arguments: str, stdin: str = "") -> str:

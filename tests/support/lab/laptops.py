@@ -40,7 +40,7 @@ class Laptop:
         assert done.returncode, done.stdout
         return done.stderr.decode()
 
-    def start(self, *words: str) -> "subprocess.Popen[bytes]":
+    def start(self, *words: str) -> subprocess.Popen[bytes]:
         pipe = subprocess.PIPE
         return subprocess.Popen(
             self.host.command(*self._prefix, *words), stdin=pipe, stdout=pipe, stderr=subprocess.STDOUT

@@ -53,7 +53,7 @@ class Members(Database):
         """Return the ids of the service's running containers on the node; none while its engine is off."""
         try:
             found = self._engine(node).containers(False, label=[f"{SERVICE_LABEL}={service}"], **filters)
-        except (OSError, HTTPException, LabError):
+        except OSError, HTTPException, LabError:
             return []
         return [container["Id"] for container in found]
 

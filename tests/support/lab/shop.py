@@ -122,7 +122,7 @@ class Shop:
     def write(self, services: dict[str, Any], **sections: Any) -> None:
         (self.folder / "compose.yaml").write_text(yaml.safe_dump({"services": services, **sections}))
 
-    def start(self, *arguments: str, host: str = "m1") -> "subprocess.Popen[str]":
+    def start(self, *arguments: str, host: str = "m1") -> subprocess.Popen[str]:
         """Start a `pyswarm stack` command. Its standard output includes its errors."""
         command = self.cluster.host(host).command("env", "-C", str(self.folder), PYSWARM, "stack", *arguments)
         return subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)

@@ -35,7 +35,7 @@ class Request(NamedTuple):
     body: str
     error: str
     address: str
-    page: "Request | None" = None
+    page: Request | None = None
     """For an asset, the request of the page that names it."""
 
     @property

@@ -27,7 +27,7 @@ def wait_for_result(address: str, result: str) -> None:
         try:
             with urlopen(f"http://{address}:{RESULT}/", timeout=10) as page:
                 return result in page.read().decode()
-        except (URLError, ConnectionError, TimeoutError):
+        except URLError, ConnectionError, TimeoutError:
             return False
 
     wait_for(f"{address} shows {result!r}", read)

@@ -128,7 +128,7 @@ class AcmeLeader(ControlWorld):
         status = failed if process.returncode else TaskStatus(state=TaskState.COMPLETE)
         await self.change(lambda tx: (stored := tx.task(task.id)) and tx.change(stored, status=status))
 
-    async def _logs(self, _: object, task_ids: Sequence[str], __: LogOptions) -> AsyncGenerator[LogBlock, None]:
+    async def _logs(self, _: object, task_ids: Sequence[str], __: LogOptions) -> AsyncGenerator[LogBlock]:
         yield LogBlock.of([LogLine(data=self._output[task_id]) for task_id in task_ids])
 
 

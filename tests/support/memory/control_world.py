@@ -105,7 +105,7 @@ class ControlWorld(OneManager):
 
     async def _logs(
         self, services: Sequence[str], tasks: Sequence[str], options: LogOptions
-    ) -> AsyncGenerator[LogBlock, None]:
+    ) -> AsyncGenerator[LogBlock]:
         self.log_calls.append((services, tasks, options))
         if self.lines:
             yield LogBlock.of(self.lines)

@@ -13,14 +13,14 @@ from proto import dispatcher_pb2 as pb
 from worker.link import Connect
 
 Message = pb.AgentMessage | pb.DispatcherMessage
-Start = Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None]"]
+Start = Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]]
 
 
 def connect_directly(servicer: DispatcherServicer, credentials: Credentials) -> Connect:
     """Return a connect function for an agent. It ignores the address and calls `servicer` directly."""
 
     @asynccontextmanager
-    async def connect(addr: str, timeouts: Timeouts) -> AsyncIterator["_Stub"]:
+    async def connect(addr: str, timeouts: Timeouts) -> AsyncIterator[_Stub]:
         yield _Stub(servicer, credentials.bundle.certificate)
 
     return connect
@@ -33,7 +33,7 @@ class _Stub:
 
     is_open = False
 
-    def Session(self) -> "DirectStream":
+    def Session(self) -> DirectStream:
         return DirectStream(self._servicer, self._certificate)
 
     async def PublishLogs(self, requests: AsyncIterable[pb.PublishLogsRequest]) -> pb.PublishLogsResponse:

@@ -129,13 +129,13 @@ class Leader(OneManager):
         self.store.apply(self.store.index + 1, b"", encode_entry(changes, 0, self.store.spec))
 
     @asynccontextmanager
-    async def agent(self, node_id: str, **register: Any) -> AsyncIterator["FakeAgent"]:
+    async def agent(self, node_id: str, **register: Any) -> AsyncIterator[FakeAgent]:
         async with self.silent_agent(node_id) as agent:
             await agent.register(**register)
             yield agent
 
     @asynccontextmanager
-    async def silent_agent(self, node_id: str, credentials: Credentials | None = None) -> AsyncIterator["FakeAgent"]:
+    async def silent_agent(self, node_id: str, credentials: Credentials | None = None) -> AsyncIterator[FakeAgent]:
         """Open a session without registering the node."""
         shown = credentials or self.issuer.credentials(node_id, cluster_id=self.cluster.id)
         async with shown.channel(self.addr) as channel:

@@ -188,7 +188,7 @@ class MemoryCluster:
 
     async def logs(
         self, service_ids: Sequence[str], task_ids: Sequence[str], options: LogOptions
-    ) -> AsyncGenerator[LogBlock, None]:
+    ) -> AsyncGenerator[LogBlock]:
         self.log_options = options
         for line in self.lines:
             if line.service_id in service_ids or line.task_id in task_ids:
@@ -258,7 +258,7 @@ class _ReleasesWithShortTimer(ReleaseSupervisor):
 class _Settling(LoneConsensus):
     """Commits a change, then runs the controllers until no work is left. Advances the clock to each wake-up time."""
 
-    def __init__(self, store: Store, clock: ManualClock, agents: "InstantAgents") -> None:
+    def __init__(self, store: Store, clock: ManualClock, agents: InstantAgents) -> None:
         super().__init__(store)
         self._clock = clock
         canaries = _CanariesWithoutTimer(new_id, lambda _: ServiceTraffic())

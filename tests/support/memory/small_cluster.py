@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from enum import Enum
 from itertools import count
-from typing import Any, TypeVar
+from typing import Any
 from zlib import crc32
 
 from core.clock import SECOND
@@ -43,7 +43,6 @@ from manager.transactions import services
 from manager.workloads.autoscaler.readings import Readings
 from tests.support.memory.stage import make_node
 
-T = TypeVar("T")
 MAX_ENTRY = 1 << 20
 _REQUEST_IDS = count()
 
@@ -135,7 +134,7 @@ class SmallCluster:
             self.settle()
         self.now = end
 
-    def write(self, decide: Callable[[Transaction], T], writer: Writer = Writer.USERS) -> T:
+    def write[T](self, decide: Callable[[Transaction], T], writer: Writer = Writer.USERS) -> T:
         self.writer = writer
         tx = self.store.transaction()
         try:

@@ -2,7 +2,6 @@
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import TypeVar
 
 from core.clock import SECOND
 from core.model import (
@@ -23,8 +22,6 @@ from core.model import (
 from manager.state.controller_runner import Controller
 from manager.state.store import Kind, Store
 
-T = TypeVar("T", bound=StoreObject)
-
 LINUX = Platform("x86_64", "linux")
 
 
@@ -37,7 +34,7 @@ class Stage:
         self.wake_up: int | None = None
         self._mark: int | None = None
 
-    def put(self, item: T) -> T:
+    def put[T: StoreObject](self, item: T) -> T:
         """Create the object, or replace the object with the same ID."""
         known = self.tx.node(item.id) or self.tx.service(item.id) or self.tx.task(item.id)
         if known is None:

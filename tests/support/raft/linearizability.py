@@ -10,19 +10,17 @@ by Lowe, "Testing for linearizability" (2017).
 import math
 from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
-
-Action = TypeVar("Action")
+from typing import Any
 
 
 @dataclass(slots=True)
-class Operation(Generic[Action]):
+class Operation[Action]:
     action: Action
     called: float
     returned: float = math.inf
 
 
-class _Node(Generic[Action]):
+class _Node[Action]:
     """A call or a return in the linked list of pending operations, ordered by time."""
 
     __slots__ = ("after", "before", "is_call", "number", "operation", "other")
@@ -51,7 +49,7 @@ class _Node(Generic[Action]):
                 node.after.before = node
 
 
-def is_linearizable(
+def is_linearizable[Action](
     history: Iterable[Operation[Action]], initial: Hashable, step: Callable[[Any, Action], Hashable | None]
 ) -> bool:
     """Return whether `history` is linearizable from the state `initial`.
@@ -91,7 +89,7 @@ def is_linearizable(
     return True
 
 
-def _linked(operations: list[Operation[Action]]) -> "_Node[Action]":
+def _linked[Action](operations: list[Operation[Action]]) -> _Node[Action]:
     nodes: list[tuple[float, bool, int, _Node[Action]]] = []
     for number, operation in enumerate(operations):
         call, back = _Node(operation, number, True), _Node(operation, number, False)

@@ -193,7 +193,7 @@ async def commit(cluster: Cluster, command: bytes, *without: Manager) -> None:
             try:
                 await leader.raft.propose(command, request_id)
                 return
-            except (NotLeader, NoQuorum, UnknownOutcome):
+            except NotLeader, NoQuorum, UnknownOutcome:
                 await asyncio.sleep(0.05)
 
 

@@ -5,7 +5,7 @@ import itertools
 import math
 from collections import defaultdict
 from collections.abc import Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from core.errors import NotLeader, PyswarmError, UnknownOutcome
 from tests.support.raft.linearizability import Operation, is_linearizable
@@ -19,7 +19,6 @@ _ATTEMPTS = 6
 _LARGE_BYTES = 5000
 Action = int | tuple[int, ...]
 """The appended value, or the list that was read."""
-Response = TypeVar("Response")
 
 
 class History:
@@ -84,7 +83,7 @@ class Clients:
         called = self._world.loop.now
         try:
             values = await self._call_with_timeout(member, member.read(key))
-        except (PyswarmError, TimeoutError):
+        except PyswarmError, TimeoutError:
             self._world.count("read refused")
             return
         self._world.count("read")
@@ -102,7 +101,7 @@ class Clients:
             world.faults["retried after an unknown outcome"] += doubtful
             try:
                 await self._call_with_timeout(member, member.write(request_id, command))
-            except (UnknownOutcome, TimeoutError):
+            except UnknownOutcome, TimeoutError:
                 doubtful = True
                 member = self._random_member()
             except NotLeader as error:
@@ -124,10 +123,10 @@ class Clients:
         self._world.count("repeated after the answer")
         try:
             await self._call_with_timeout(member, member.write(request_id, command))
-        except (PyswarmError, TimeoutError):
+        except PyswarmError, TimeoutError:
             return
 
-    async def _call_with_timeout(self, member: Member, call: Coroutine[Any, Any, Response]) -> Response:
+    async def _call_with_timeout[Response](self, member: Member, call: Coroutine[Any, Any, Response]) -> Response:
         """Return the response of `call`.
 
         If there is no response within a random time, raise TimeoutError, but let the call continue.

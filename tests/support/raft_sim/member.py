@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 class Member(Process):
     @classmethod
-    def form_cluster(cls, world: "World", size: int) -> None:
+    def form_cluster(cls, world: World, size: int) -> None:
         for number in range(1, size + 1):
             world.add_voter(number)
 

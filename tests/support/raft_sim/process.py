@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from contextvars import copy_context
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from core.errors import PyswarmError, Unavailable, UnknownOutcome
 from core.ids import base36
@@ -23,7 +23,6 @@ if TYPE_CHECKING:
 
 CLUSTER = base36(7, 25)
 _FAR_FUTURE = 1e6
-Response = TypeVar("Response")
 
 
 class OrderedTasks(dict["asyncio.Task[Any]", None]):
@@ -32,10 +31,10 @@ class OrderedTasks(dict["asyncio.Task[Any]", None]):
     The order of a plain set depends on memory addresses, so runs with the same seed could differ.
     """
 
-    def add(self, task: "asyncio.Task[Any]") -> None:
+    def add(self, task: asyncio.Task[Any]) -> None:
         self[task] = None
 
-    def discard(self, task: "asyncio.Task[Any]") -> None:
+    def discard(self, task: asyncio.Task[Any]) -> None:
         self.pop(task, None)
 
 
@@ -51,7 +50,7 @@ class Process:
     links: SimulatedLinks
     machine: Lists
 
-    def __init__(self, world: "World", number: int, first: bool) -> None:
+    def __init__(self, world: World, number: int, first: bool) -> None:
         self.world = world
         self.id = base36(number, 25)
         self.addr = f"{self.id}:2377"
@@ -88,7 +87,7 @@ class Process:
         self.context.run(RUNNING.set, self)
         try:
             self.node = self.context.run(self._open)
-        except (Crash, StorageFailed):
+        except Crash, StorageFailed:
             return
         self.running = True
         self.spawn(self.node.start())
@@ -125,14 +124,14 @@ class Process:
         """Pause the process as SIGSTOP does."""
         self.frozen_until = max(self.frozen_until, self.world.loop.now + seconds)
 
-    def spawn(self, work: Coroutine[Any, Any, Response]) -> "asyncio.Task[Response]":
+    def spawn[Response](self, work: Coroutine[Any, Any, Response]) -> asyncio.Task[Response]:
         """Start a task that ends with the process."""
         task = self.world.loop.create_task(work, context=self.context)
         self._tasks.add(task)
         task.add_done_callback(self._done)
         return task
 
-    def _done(self, task: "asyncio.Task[Any]") -> None:
+    def _done(self, task: asyncio.Task[Any]) -> None:
         self._tasks.discard(task)
         error = None if task.cancelled() else task.exception()
         if error is not None and not isinstance(error, PyswarmError):
@@ -161,7 +160,7 @@ class Process:
     def check_connections(self) -> None:
         self.links.check_connections()
 
-    def install(self, sender: str, parts: list[pb.RaftSnapshotPart]) -> "asyncio.Task[pb.RaftSnapshotInstalled] | None":
+    def install(self, sender: str, parts: list[pb.RaftSnapshotPart]) -> asyncio.Task[pb.RaftSnapshotInstalled] | None:
         return self.spawn(self._install(sender, parts)) if self.running else None
 
     async def _install(self, sender: str, parts: list[pb.RaftSnapshotPart]) -> pb.RaftSnapshotInstalled:
@@ -174,7 +173,7 @@ class Process:
 
     # -- client requests
 
-    async def ask(self, work: Callable[[RaftNode], Awaitable[Response]]) -> Response:
+    async def ask[Response](self, work: Callable[[RaftNode], Awaitable[Response]]) -> Response:
         """Run `work` on this member, and return the result.
 
         Raise NotReached if the request did not arrive, and UnknownOutcome if the response was lost.
@@ -208,5 +207,5 @@ class Process:
         return await self.ask(work)
 
 
-async def _awaited(response: Awaitable[Response]) -> Response:
+async def _awaited[Response](response: Awaitable[Response]) -> Response:
     return await response

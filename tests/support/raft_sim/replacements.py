@@ -20,7 +20,7 @@ from tests.support.raft_sim.loop import Handle, SimulatedLoop
 if TYPE_CHECKING:
     from tests.support.raft_sim.process import Process
 
-RUNNING: "ContextVar[Process]" = ContextVar("RUNNING")
+RUNNING: ContextVar[Process] = ContextVar("RUNNING")
 """The simulated process that the current code belongs to."""
 _INSTALL_SECONDS = 8.0
 _MAX_TURNS = 2
@@ -201,7 +201,7 @@ class SimulatedLinks:
     def reachable(self, node_id: str) -> bool:
         return node_id == self._own.node_id or node_id in self.up
 
-    def connection(self, node_id: str) -> "tuple[Process, Process] | None":
+    def connection(self, node_id: str) -> tuple[Process, Process] | None:
         return (self.member, self.member.world.members[node_id]) if node_id in self.up else None
 
     def seen_at(self, node_id: str, addr: str) -> None:
@@ -235,7 +235,7 @@ class SimulatedServicer:
 
 
 async def send_snapshot(
-    connection: "tuple[Process, Process]", snapshot: Snapshot, term: int, _timeout: float
+    connection: tuple[Process, Process], snapshot: Snapshot, term: int, _timeout: float
 ) -> pb.RaftSnapshotInstalled:
     """Replace raft.transport.snapshots.send_snapshot. The snapshot may arrive cut short, late or twice."""
     sender, receiver = connection

@@ -33,7 +33,7 @@ class _Node(Node):  # type: ignore[misc]  # pysyncobj has no types
 
 
 class _Wire(Transport):  # type: ignore[misc]
-    def __init__(self, member: "StockMember") -> None:
+    def __init__(self, member: StockMember) -> None:
         super().__init__(None, None, [])
         self._member = member
 
@@ -43,7 +43,7 @@ class _Wire(Transport):  # type: ignore[misc]
 
 
 class _Log(SyncObj):  # type: ignore[misc]
-    def __init__(self, member: "StockMember", others: list[str], conf: SyncObjConf) -> None:
+    def __init__(self, member: StockMember, others: list[str], conf: SyncObjConf) -> None:
         self.member = member  # set before pysyncobj's own attributes, so that pysyncobj does not replicate it
         super().__init__(
             _Node(member.id), [_Node(other) for other in others], conf, nodeClass=_Node, transport=member.wire
@@ -59,7 +59,7 @@ class _Log(SyncObj):  # type: ignore[misc]
 class StockMember:
     """Scenarios can use this class like `Member`."""
 
-    def __init__(self, world: "World", number: int, size: int) -> None:
+    def __init__(self, world: World, number: int, size: int) -> None:
         self.world = world
         self.id = base36(number, 25)
         self.life = 0
@@ -75,7 +75,7 @@ class StockMember:
         self.start()
 
     @classmethod
-    def form_cluster(cls, world: "World", size: int) -> None:
+    def form_cluster(cls, world: World, size: int) -> None:
         for number in range(1, size + 1):
             member = cls(world, number, size)
             world.members[member.id] = member  # type: ignore[assignment]

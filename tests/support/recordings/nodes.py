@@ -85,7 +85,7 @@ class RecordedNode(Daemon):
     def responds(self, path: str = "/version") -> bool:
         try:
             self.get(path)
-        except (Refused, OSError):
+        except Refused, OSError:
             return False
         return True
 

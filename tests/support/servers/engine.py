@@ -102,7 +102,7 @@ class PrivateEngine(EngineApi):
     def thaw(self) -> None:
         self._daemon().resume()
 
-    def run(self, *command: str, **options: Any) -> "subprocess.Popen[bytes]":
+    def run(self, *command: str, **options: Any) -> subprocess.Popen[bytes]:
         """Start a program in the engine's network namespace. `options` are those of Popen."""
         return subprocess.Popen(["nsenter", "--net", "--target", str(self._process.pid), *command], **options)
 

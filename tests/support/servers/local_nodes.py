@@ -66,7 +66,7 @@ class LocalNode:
     async def init(self, **fields: bool) -> str:
         return await self.api.init(InitRequest(self.addr, self.addr, **fields))
 
-    async def join_as_manager(self, other: "LocalNode") -> None:
+    async def join_as_manager(self, other: LocalNode) -> None:
         token = (await other.api.control().get_cluster()).root_ca.manager_token
         await self.api.join(JoinRequest(self.addr, self.addr, remote_addrs=(other.addr,), join_token=token))
 

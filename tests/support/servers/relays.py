@@ -87,7 +87,7 @@ class Server:
         self.connections = 0
         self._server: asyncio.Server | None = None
 
-    async def start(self) -> "Server":
+    async def start(self) -> Server:
         self._server = await asyncio.start_server(self._serve, TASKS_ADDRESS, self.port)
         return self
 
@@ -168,7 +168,7 @@ class Peer:
         self._data = b""
 
     @classmethod
-    async def connect(cls, node: int, port: int, shown: PemBundle) -> "Peer":
+    async def connect(cls, node: int, port: int, shown: PemBundle) -> Peer:
         context = tls_context(shown, server_side=False)
         return cls(*await asyncio.open_connection(f"127.0.0.{node}", port, ssl=context, server_hostname=f"node{node}"))
 
@@ -187,7 +187,7 @@ class Peer:
                 return frame
             try:
                 data = await self._reader.read(65536)
-            except (ConnectionError, ssl.SSLError):
+            except ConnectionError, ssl.SSLError:
                 return None
             if not data:
                 return None

@@ -38,7 +38,7 @@ def new_repository(folder: Path, *, for_workers: bool = True) -> str:
     return str(folder)
 
 
-def start_restic(folder: Path, *arguments: str | Path, **options) -> "subprocess.Popen[bytes]":
+def start_restic(folder: Path, *arguments: str | Path, **options) -> subprocess.Popen[bytes]:
     """Start restic as a user would. `options` are those of Popen."""
     command = ["restic", "--repo", folder, "--no-cache", "--quiet", *arguments]
     return subprocess.Popen(command, env=os.environ | {"RESTIC_PASSWORD": PASSWORD}, **options)

@@ -128,7 +128,7 @@ class Daemon:
     def init(self) -> None:
         self.pyswarm("init", "--no-encrypt-networks", "--advertise-addr", self.addr, "--listen-addr", self.addr)
 
-    def join(self, other: "Daemon", check: bool = True, role: str = "manager") -> str:
+    def join(self, other: Daemon, check: bool = True, role: str = "manager") -> str:
         token = other.pyswarm("join-token", "-q", role)
         own = ("--advertise-addr", self.addr, "--listen-addr", self.addr)
         return self.pyswarm("join", *own, "--token", "-", other.addr, stdin=token, check=check)
@@ -140,7 +140,7 @@ class Daemon:
         """Return the status of each manager, by name. Return nothing while this node cannot answer."""
         try:
             nodes: list[Any] = self.client.get("/nodes")
-        except (PyswarmError, OSError):
+        except PyswarmError, OSError:
             return {}
         return {node["Description"]["Hostname"]: node["ManagerStatus"] for node in nodes if node.get("ManagerStatus")}
 

@@ -151,7 +151,7 @@ class DebianMachine:
         assert self._outer is not None
         return Path(f"/proc/{self._outer.pid}/task/{self._outer.pid}/children").read_text().strip()
 
-    def run(self, *command: str, check: bool = True, input: bytes | None = None) -> "subprocess.CompletedProcess[str]":
+    def run(self, *command: str, check: bool = True, input: bytes | None = None) -> subprocess.CompletedProcess[str]:
         """Run `command` as root on the machine. If `check` is set, a failure of the command fails the test."""
         pid = self._pid()
         environment = (

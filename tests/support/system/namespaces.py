@@ -8,10 +8,7 @@ import threading
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, suppress
-from typing import ParamSpec, TypeVar
 
-P = ParamSpec("P")
-T = TypeVar("T")
 _NETWORK = 0x40000000
 """The flag CLONE_NEWNET of setns(2)."""
 _TIMEOUT = 10.0
@@ -26,11 +23,11 @@ class Namespace:
         self._thread = thread_in(f"/run/netns/{self.name}")
         self.ip("link set lo up")
 
-    def call(self, function: Callable[P, T], *arguments: P.args, **named: P.kwargs) -> T:
+    def call[**P, T](self, function: Callable[P, T], *arguments: P.args, **named: P.kwargs) -> T:
         """Run the function inside the namespace, and return its result."""
         return self.begin(function, *arguments, **named).result()
 
-    def begin(self, function: Callable[P, T], *arguments: P.args, **named: P.kwargs) -> Future[T]:
+    def begin[**P, T](self, function: Callable[P, T], *arguments: P.args, **named: P.kwargs) -> Future[T]:
         """Run the function inside the namespace when earlier functions have ended.
 
         Return without waiting for the function.

@@ -111,7 +111,7 @@ def provide_wheels(disk: Path, python: str, cache: Path, tools: Sequence[str] = 
     (disk / "etc/pip.conf").write_text("[global]\nno-index = true\nfind-links = /srv/wheels\n")
 
 
-def follow_reboots(command: "subprocess.Popen[str]", machines: Machines) -> dict[str, tuple[float, float]]:
+def follow_reboots(command: subprocess.Popen[str], machines: Machines) -> dict[str, tuple[float, float]]:
     """Boot each machine that the command shuts down. Return from when to when each node was not up.
 
     A node is not up from the command's announcement of its reboot until the command reports it as healthy.

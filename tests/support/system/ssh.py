@@ -127,7 +127,7 @@ class Laptop:
         self.configure(name, f"ProxyCommand {shlex.join(server.command('-i'))}")
         return server
 
-    def start(self, *arguments: str, environment: Mapping[str, str] = {}, **more: Any) -> "subprocess.Popen[str]":
+    def start(self, *arguments: str, environment: Mapping[str, str] = {}, **more: Any) -> subprocess.Popen[str]:
         """Start pyswarm without a terminal, with pipes as its streams. `more` are arguments of Popen, such as `cwd`."""
         pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
         variables = {**self.environment, **environment}

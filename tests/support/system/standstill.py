@@ -21,7 +21,7 @@ class Standstill:
         self._ended = threading.Event()
         self._thread = threading.Thread(target=self._watch, daemon=True)
 
-    def __enter__(self) -> "Standstill":
+    def __enter__(self) -> Standstill:
         self._thread.start()
         return self
 

@@ -21,7 +21,7 @@ UNIT = Path(launch.__file__).with_name("pyswarm.service")
 # Runs a command as systemd does: SYSTEMD_EXEC_PID is the process id of the service's main process.
 AS_SYSTEMD = ["sh", "-c", 'SYSTEMD_EXEC_PID=$$ exec "$@"', "sh"]
 
-Start = Callable[..., "subprocess.Popen[bytes]"]
+Start = Callable[..., subprocess.Popen[bytes]]
 
 
 def unit() -> RawConfigParser:
@@ -40,7 +40,7 @@ def start(tmp_path: Path) -> Iterator[Start]:
     started: list[subprocess.Popen[bytes]] = []
     _, *arguments = unit()["Service"]["ExecStart"].split()
 
-    def run(*prefix: str) -> "subprocess.Popen[bytes]":
+    def run(*prefix: str) -> subprocess.Popen[bytes]:
         command = [*prefix, sys.executable, "-m", "pyswarm", *arguments]
         command += ["--state-dir", f"{tmp_path}/state", "--socket", f"{tmp_path}/socket", "--metrics-addr", ""]
         with (tmp_path / f"log{len(started)}").open("w") as log:
@@ -53,7 +53,7 @@ def start(tmp_path: Path) -> Iterator[Start]:
         process.wait()
 
 
-def answers(tmp_path: Path, process: "subprocess.Popen[bytes]") -> bool:
+def answers(tmp_path: Path, process: subprocess.Popen[bytes]) -> bool:
     assert process.poll() is None, "the daemon has ended"
     return Client(f"unix://{tmp_path}/socket").is_up()
 

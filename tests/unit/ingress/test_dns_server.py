@@ -40,7 +40,7 @@ class Upstream:
         self._transport: asyncio.DatagramTransport | None = None
         self._server: asyncio.Server | None = None
 
-    async def start(self) -> "Upstream":
+    async def start(self) -> Upstream:
         loop = asyncio.get_running_loop()
         self._transport, _ = await loop.create_datagram_endpoint(lambda: _Datagrams(self), (self.address, self.port))
         self._server = await asyncio.start_server(self._serve, self.address, self.port)

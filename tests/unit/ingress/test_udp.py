@@ -45,7 +45,7 @@ class Echo(asyncio.DatagramProtocol):
         self.port = 0
         self.transport: asyncio.DatagramTransport | None = None
 
-    async def start(self) -> "Echo":
+    async def start(self) -> Echo:
         loop = asyncio.get_running_loop()
         self.transport, _ = await loop.create_datagram_endpoint(lambda: self, ("127.0.0.1", self.port))
         self.port = self.transport.get_extra_info("sockname")[1]

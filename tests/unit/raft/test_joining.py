@@ -55,7 +55,7 @@ async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
 
 
 @asynccontextmanager
-async def learner(group: Cluster, leader: Manager) -> AsyncIterator[tuple[Manager, Gate, "asyncio.Task[object]"]]:
+async def learner(group: Cluster, leader: Manager) -> AsyncIterator[tuple[Manager, Gate, asyncio.Task[object]]]:
     """Yield a joining member, its gate, and the task of the join. The member stays a learner until the gate opens."""
     joiner = Manager(group.authority, group.folder, group.timing)
     await joiner.start()

@@ -200,7 +200,7 @@ class DockerContainers(ContainerTable):
     async def why_unhealthy(self, container: Container) -> str:
         return why_unhealthy((await self._engine.inspect(container.id))["State"])
 
-    async def logs(self, container: Container, task: Task, options: LogOptions) -> AsyncGenerator[LogBlock, None]:
+    async def logs(self, container: Container, task: Task, options: LogOptions) -> AsyncGenerator[LogBlock]:
         async with (
             self._engine.logs(container.id, logs.parameters(options)) as chunks,
             aclosing(logs.blocks(chunks, has_terminal=task.spec.container.tty, details=options.details)) as blocks,

@@ -41,7 +41,7 @@ class EarlyChecks:
         begin = time.monotonic_ns()
         try:
             code, _ = await execute(DockerExecs(self._engine), self._container.id, self._command)
-        except (TaskError, TemporaryError):  # the container is paused or has ended, or the engine is away
+        except TaskError, TemporaryError:  # the container is paused or has ended, or the engine is away
             return False
         return code == 0 and time.monotonic_ns() - begin <= self._check.timeout
 
@@ -55,7 +55,7 @@ class EarlyChecks:
             await asyncio.sleep(self._check.interval / SECOND)
             try:
                 health = (await self._engine.inspect(self._container.id))["State"]["Health"]
-            except (TaskError, TemporaryError):
+            except TaskError, TemporaryError:
                 continue
             if health["Status"] != Health.STARTING.value:
                 return

@@ -21,7 +21,7 @@ class DockerExecs:
         options = {"User": command.user, "WorkingDir": command.dir, "Env": command.env}
         return await self._engine.create_exec(container_id, command.command, Privileged=command.privileged, **options)
 
-    async def start(self, exec_id: str) -> AsyncGenerator[tuple[int, bytes], None]:
+    async def start(self, exec_id: str) -> AsyncGenerator[tuple[int, bytes]]:
         parser = FrameParser()
         with _known_exec():
             async with self._engine.start_exec(exec_id) as chunks:

@@ -48,7 +48,7 @@ class DockerLayers:
         await self._engine.prune_build_cache()  # it has no checksums, and a build would copy its damaged files
         await (await self._find_store()).repair(unsynced)
 
-    async def _find_store(self) -> "_ClassicStore | _ContainerdStore":
+    async def _find_store(self) -> _ClassicStore | _ContainerdStore:
         if self._store is None:
             info = await self._engine.info()
             has_snapshots = ["driver-type", "io.containerd.snapshotter.v1"] in (info.get("DriverStatus") or ())

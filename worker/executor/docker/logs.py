@@ -40,7 +40,7 @@ def parameters(options: LogOptions) -> dict[str, Any]:
     }
 
 
-async def blocks(chunks: AsyncIterator[bytes], *, has_terminal: bool, details: bool) -> AsyncGenerator[LogBlock, None]:
+async def blocks(chunks: AsyncIterator[bytes], *, has_terminal: bool, details: bool) -> AsyncGenerator[LogBlock]:
     """Yield the lines that each chunk of a log completes. Very long lines are yielded in pieces, each with the line's
     time.
 

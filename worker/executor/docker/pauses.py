@@ -61,7 +61,7 @@ class DockerPauses:
         try:
             async with asyncio.timeout(check.timeout / SECOND):
                 code, _ = await self.execute(details["Id"], command_of(check, details["Config"]))
-        except (TimeoutError, TaskError):
+        except TimeoutError, TaskError:
             return False
         return code == 0
 

@@ -67,7 +67,7 @@ class NativeContainer(Container):
         """Read the OCI configuration. Return an empty one before the start, and after the removal."""
         try:
             return dict(json.loads(self.folder.config.read_bytes()))
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             return {}
 
     def emit(self, action: str) -> None:

@@ -172,7 +172,7 @@ class NativeContainers:
         container = self._container(record)
         try:
             await self._store(container)
-        except (TaskError, TemporaryError):
+        except TaskError, TemporaryError:
             self._images.release(task.id)
             await self._lifecycle.delete(container.folder)
             raise
@@ -245,7 +245,7 @@ class NativeContainers:
         last = _own(container).health.log[-1]
         return unhealthy_error(last.exit_code, last.output)
 
-    def logs(self, container: Container, task: Task, options: LogOptions) -> AsyncGenerator[LogBlock, None]:
+    def logs(self, container: Container, task: Task, options: LogOptions) -> AsyncGenerator[LogBlock]:
         return logs.read(_own(container), options)
 
     async def log_folders(self) -> Mapping[str, Path]:
@@ -297,7 +297,7 @@ class NativeContainers:
             container.record_health(True)
         self._job(keep_running("the watch of a container", lambda: self._follow_to_end(container)))
 
-    def _job(self, work: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
+    def _job(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         job = asyncio.create_task(work)
         self._jobs.add(job)
         job.add_done_callback(self._jobs.discard)

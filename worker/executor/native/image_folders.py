@@ -20,7 +20,7 @@ def pack_image_folder(container: NativeContainer, path: str, write: Callable[[by
     with ExitStack() as opened:
         try:
             folder = opened.enter_context(opened_inside(root, path, os.O_RDONLY | os.O_DIRECTORY))
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return
         finally:
             unmount(root)  # the open folder stays usable

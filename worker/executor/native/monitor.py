@@ -84,7 +84,7 @@ def read_exit(folder: TaskFolder) -> Exit | None:
     path = folder.path / _EXIT
     try:
         return Exit(int(path.read_text()), path.stat().st_mtime_ns)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

@@ -26,11 +26,11 @@ class ProcessId(NamedTuple):
     """In clock ticks since the boot."""
 
     @classmethod
-    def of(cls, pid: int) -> "ProcessId":
+    def of(cls, pid: int) -> ProcessId:
         """Return the id of the process `pid`. If it does not exist, the result matches no process."""
         try:
             return cls(pid, int(Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[_START_TIME_FIELD]))
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             return cls(pid, -1)
 
     def open(self) -> int | None:

@@ -76,7 +76,7 @@ def _namespace(main: NativeContainer, kind: str, opened: ExitStack) -> Path:
         raise TaskError(_MAIN_ENDED)
     try:
         descriptor = os.open(f"/proc/{process.pid}/ns/{kind}", os.O_RDONLY | os.O_CLOEXEC)
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         raise TaskError(_MAIN_ENDED) from None
     opened.callback(os.close, descriptor)
     if process != process.of(process.pid):

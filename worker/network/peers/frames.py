@@ -63,7 +63,7 @@ def parse(data: bytes, arrived_at: int = 0) -> Frame | None:
     try:
         _, source, _, kind, mtu, mask, token, is_large, sent_at = _FRAME.unpack_from(data)
         return Frame(Kind(kind), source.hex(":"), token, is_large, mtu, int.from_bytes(mask), sent_at, arrived_at)
-    except (struct.error, ValueError):
+    except struct.error, ValueError:
         return None
 
 

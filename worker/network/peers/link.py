@@ -52,7 +52,7 @@ class Link:
     round_trips: tuple[int, ...] = ()
     """The last ones (ns)."""
 
-    def after(self, seconds: float, frames: Sequence[Frame], has_sent_large: bool, has_leader: bool) -> "Link":
+    def after(self, seconds: float, frames: Sequence[Frame], has_sent_large: bool, has_leader: bool) -> Link:
         """Return the link after a probe, and a wait of `seconds` in which `frames` have arrived."""
         responses = [frame for frame in frames if frame.kind is Kind.RESPONSE]
         has_complaint = any(frame.kind is Kind.COMPLAINT for frame in frames)
@@ -77,7 +77,7 @@ class Link:
             round_trips=(*self.round_trips, responses[0].arrived_at - responses[0].sent_at)[-_ROUND_TRIPS:],
         )
 
-    def _counted(self, is_lost: bool) -> "Link":
+    def _counted(self, is_lost: bool) -> Link:
         losses = (self.losses << 1 | is_lost) % (1 << _WINDOW)
         limit = _HEAVY_LOSS // 2 if self.is_lossy else _HEAVY_LOSS
         return replace(self, losses=losses, is_lossy=losses.bit_count() >= limit)

@@ -12,7 +12,6 @@ import time
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import closing, suppress
 from pathlib import Path
-from typing import TypeVar
 
 from core.errors import FailedPrecondition
 from core.linux.filter_tables import replacement
@@ -32,8 +31,6 @@ from worker.network.tunnel.plan import (
     waiting_for_handshake,
 )
 from worker.network.tunnel.wireguard import WireGuard
-
-T = TypeVar("T")
 
 HANDSHAKE_DELAY = 1.0
 """Seconds in which a new peer probably learns about this node. A refused handshake is repeated only after 5 s."""
@@ -127,7 +124,7 @@ class TunnelDevice:
         self.underlay, self.unreachable, self._plan, self._is_applied, self._waiting = None, (), None, False, {}
         self._delete()
 
-    def _inside(self, function: Callable[[], T]) -> T:
+    def _inside[T](self, function: Callable[[], T]) -> T:
         return call_in(self._path, function, "the tunnel's network namespace")
 
     def _is_intact(self, mtu: int) -> bool:

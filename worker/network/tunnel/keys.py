@@ -28,7 +28,7 @@ class Keys:
             self._keys = tuple((_pair(bytes.fromhex(key)), digest) for key, digest in stored)
         except FileNotFoundError:
             pass
-        except (OSError, ValueError, TypeError):  # the error's text could contain a key
+        except OSError, ValueError, TypeError:  # the error's text could contain a key
             log.warning("the file with the tunnel's key is damaged, so the node creates a new key", path=str(path))
 
     @property

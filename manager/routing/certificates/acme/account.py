@@ -6,7 +6,7 @@ import threading
 from collections.abc import Callable
 from concurrent.futures import Future
 from dataclasses import replace
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from core.model.router_settings import AcmeAccount, AcmeSettings
 from core.settings.acme import directory_of, has_consent
@@ -20,7 +20,6 @@ from manager.state.store import Store, Transaction, View
 if TYPE_CHECKING:
     from manager.routing.certificates.acme.authority import Authority
 
-T = TypeVar("T")
 
 _MAX_REQUESTS = 8
 
@@ -38,7 +37,7 @@ class Account:
         self._failure: Failure | None = None
         """Why the latest registration has failed."""
 
-    async def connect(self) -> "Authority":
+    async def connect(self) -> Authority:
         """Return a new connection. Register the account or its new address first, if necessary."""
         earlier = self._failure
         async with self._registering:
@@ -53,7 +52,7 @@ class Account:
                     raise
         return await self._open(account)
 
-    async def call(self, request: Callable[[], T]) -> T:
+    async def call[T](self, request: Callable[[], T]) -> T:
         """Return the result of one blocking call of an Authority. A cancelled caller makes no further call."""
         async with self._requests:
             self._check_current(self._store)
@@ -91,7 +90,7 @@ class Account:
             raise Failure(Cause.CHECK, f"the secret {name} must have the HMAC key from the authority, in base64url")
         return key
 
-    async def _open(self, account: AcmeAccount) -> "Authority":
+    async def _open(self, account: AcmeAccount) -> Authority:
         await load_libraries()
         from manager.routing.certificates.acme.authority import Authority
 
@@ -109,7 +108,7 @@ class Account:
             raise Failure(Cause.WAITING, "the ACME settings have changed, so the attempt starts again")
 
 
-async def _in_thread(request: Callable[[], T]) -> T:
+async def _in_thread[T](request: Callable[[], T]) -> T:
     """Run `request` in a daemon thread. In a pool, a hanging authority would delay other work and the daemon's exit."""
     result: Future[T] = Future()
 

@@ -137,7 +137,7 @@ class Authority:
                 try:
                     renewal = request.update(replaces=_renewal_id(replaced))
                     return self._post(directory["newOrder"], renewal).headers["Location"]
-                except (errors.ConflictError, ExtensionNotFound):
+                except errors.ConflictError, ExtensionNotFound:
                     pass
                 except messages.Error as error:
                     if self._is_temporary(error):
@@ -241,7 +241,7 @@ class Authority:
                 f"no valid response from {self._directory} ({_root_cause(error)}): check the URL, and that the "
                 "managers can reach it",
             ) from None
-        except (errors.Error, JoseError, ValueError, LookupError, TypeError, AttributeError):
+        except errors.Error, JoseError, ValueError, LookupError, TypeError, AttributeError:
             raise (NotFoundYet if self._status == 404 else Failure)(
                 Cause.UNAVAILABLE,
                 f"the response of {self._directory} (HTTP {self._status}) is not valid ACME: check the URL, and the "

@@ -76,7 +76,7 @@ async def wait_for_record(settings: AcmeSettings, record: str, value: str) -> No
         ) from None
 
 
-async def _lookups(settings: AcmeSettings) -> "Lookups":
+async def _lookups(settings: AcmeSettings) -> Lookups:
     await load_libraries()
     from manager.routing.certificates.acme.lookups import Lookups
 
@@ -106,7 +106,7 @@ class _Prober:
                     except aiohttp.ClientConnectorError as error:
                         if error.errno in (errno.ENETUNREACH, errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT):
                             return self._latest if self._latest.seen else Probe(Response.NO_ROUTE)
-                    except (aiohttp.ClientError, EOFError, ValueError, Failure):
+                    except aiohttp.ClientError, EOFError, ValueError, Failure:
                         continue
         return self._latest
 

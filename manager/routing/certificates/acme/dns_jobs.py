@@ -64,7 +64,7 @@ class Services(Protocol):
 
     def logs(
         self, service_refs: Sequence[str], task_refs: Sequence[str], options: LogOptions
-    ) -> AsyncGenerator[LogBlock, None]: ...
+    ) -> AsyncGenerator[LogBlock]: ...
 
 
 def record_of(name: str) -> str:

@@ -176,7 +176,7 @@ class AcmeIssuer:
         return Issued(chain, order.key, renew_at, order.directory)
 
     async def _place_order(
-        self, account: Account, authority: "Authority", certificate: Certificate, directory: str
+        self, account: Account, authority: Authority, certificate: Certificate, directory: str
     ) -> PendingOrder:
         name = certificate.spec.name
         replaced = certificate.chain if certificate.directory == directory else b""
@@ -186,7 +186,7 @@ class AcmeIssuer:
         log.info("ordered a certificate", name=name, order=url)
         return order
 
-    async def _prepare(self, account: Account, name: str) -> "Authority":
+    async def _prepare(self, account: Account, name: str) -> Authority:
         """Return a connection to the authority once a validation can succeed. Raise Failure otherwise."""
         settings = account.settings
         if uses_dns_challenge(settings, name):
@@ -209,7 +209,7 @@ class AcmeIssuer:
             await asyncio.sleep(_FIRST_POLL)
 
     async def _complete(
-        self, account: Account, authority: "Authority", certificate: Certificate, order: PendingOrder, with_checks: bool
+        self, account: Account, authority: Authority, certificate: Certificate, order: PendingOrder, with_checks: bool
     ) -> bytes:
         """Take the steps that the order's state asks for, and return the chain."""
         name = certificate.spec.name

@@ -71,7 +71,7 @@ class Lookups:
             response, _ = await dns.asyncquery.udp_with_fallback(query, server, _TIMEOUT, self._server_port)
             is_final = response.flags & dns.flags.AA and response.rcode() in (dns.rcode.NOERROR, dns.rcode.NXDOMAIN)
             return response.resolve_chaining() if is_final and isinstance(response, dns.message.QueryMessage) else None
-        except (dns.exception.DNSException, OSError, EOFError):
+        except dns.exception.DNSException, OSError, EOFError:
             return None
 
 

@@ -71,5 +71,5 @@ def _check_roots(roots: str) -> None:
         raise InvalidArgument("--acme-ca takes at most 64 kB and no private key: give only the root certificate")
     try:
         x509.load_pem_x509_certificates(roots.encode("ascii"))
-    except (ValueError, x509.InvalidVersion):
+    except ValueError, x509.InvalidVersion:
         raise InvalidArgument("--acme-ca has no readable certificate: give a file in PEM") from None

@@ -142,7 +142,7 @@ async def _body(request: web.Request) -> AsyncIterator[bytes]:
     try:
         async for piece in request.content.iter_chunked(_PIECE):
             yield piece
-    except (ConnectionError, web.RequestPayloadError):
+    except ConnectionError, web.RequestPayloadError:
         raise Unavailable("the client broke off before the whole backup was sent") from None
 
 
@@ -150,7 +150,7 @@ def _passphrase(request: web.Request) -> str:
     """Return the passphrase of the request. Raise InvalidArgument if it is missing or malformed."""
     try:
         text = base64.b64decode(request.headers.get(HEADER, ""), validate=True).decode()
-    except (binascii.Error, UnicodeDecodeError):
+    except binascii.Error, UnicodeDecodeError:
         text = ""
     if not text:
         raise InvalidArgument(f"the header {HEADER} must hold the backup's passphrase in base64")

@@ -75,7 +75,7 @@ async def body_of(request: web.Request) -> AsyncIterator[bytes]:
     try:
         async for piece in request.content.iter_chunked(CHUNK):
             yield piece
-    except (ConnectionError, web.RequestPayloadError):
+    except ConnectionError, web.RequestPayloadError:
         raise Unavailable("the client closed its connection before the end of the upload") from None
 
 

@@ -5,7 +5,6 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from time import time_ns
-from typing import TypeVar
 from urllib.parse import urlencode
 
 from aiohttp import web
@@ -34,8 +33,6 @@ from worker.engine_calls.local_engine import EngineGone, LocalEngine
 _SELECTORS = [Selector(kinds=frozenset(SHOWN))]
 
 log = logger("pyswarm.engineapi")
-
-T = TypeVar("T")
 
 
 async def events(request: web.Request) -> web.StreamResponse:
@@ -70,7 +67,7 @@ async def events(request: web.Request) -> web.StreamResponse:
     return response
 
 
-async def _follow(response: web.StreamResponse, sources: "list[_Swarm | _Local]", seconds: float | None) -> None:
+async def _follow(response: web.StreamResponse, sources: list[_Swarm | _Local], seconds: float | None) -> None:
     with suppress(TimeoutError):
         async with asyncio.timeout(seconds), aclosing(_merge(*(source.live() for source in sources))) as stream:
             async for event in stream:
@@ -151,7 +148,7 @@ class _Local:
                     yield event
 
 
-async def _merge(*streams: AsyncIterator[T]) -> AsyncGenerator[T, None]:
+async def _merge[T](*streams: AsyncIterator[T]) -> AsyncGenerator[T]:
     """Yield the items of all streams as they arrive. Raise the first error."""
     waiting = {asyncio.ensure_future(anext(stream)): stream for stream in streams}
     try:

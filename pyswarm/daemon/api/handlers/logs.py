@@ -51,7 +51,7 @@ async def task_logs(request: web.Request) -> web.StreamResponse:
 
 
 async def stream_log(
-    request: web.Request, batches: AsyncGenerator[LogBlock, None], is_raw: bool = False
+    request: web.Request, batches: AsyncGenerator[LogBlock], is_raw: bool = False
 ) -> web.StreamResponse:
     """Send the lines, each with a frame. `is_raw` omits the frames, as Docker does for containers with a terminal.
 

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 
 class MixedAgent(SimAgent):
-    def __init__(self, world: "MixedWorld", node_id: str, description: NodeDescription) -> None:
+    def __init__(self, world: MixedWorld, node_id: str, description: NodeDescription) -> None:
         super().__init__(world, node_id, description)
         self._containers = world.containers
         self._unreported: set[str] = set()

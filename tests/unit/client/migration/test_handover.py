@@ -59,7 +59,7 @@ class World:
         ]
         return ClusterState(f"{prefix}a", nodes, services={}, tasks=[])
 
-    def add(self, name: str, hosts: str, *mounts: Any, network: str = "", **keys: Any) -> "World":
+    def add(self, name: str, hosts: str, *mounts: Any, network: str = "", **keys: Any) -> World:
         """Add a service that runs in Swarm on `hosts`, and its copy. Its stack is the first letter of its name."""
         task = {
             "ContainerSpec": {"Image": "x", "Mounts": list(mounts)},
@@ -93,7 +93,7 @@ class World:
                 cluster.services[name]["Spec"] = specs.to_stop(cluster.services[name], None, pins, "")
             self.run(self.state.swarm, name, "")
 
-    def moved(self, name: str, hosts: str, state: str = "running") -> "World":
+    def moved(self, name: str, hosts: str, state: str = "running") -> World:
         self.stop_in_swarm()
         self.state.own.services[name]["Spec"] = specs.to_start(self.state.own.services[name], "closed")
         self.run(self.state.own, name, hosts, state)

@@ -39,7 +39,7 @@ class Pair:
         assert node is not None
         return node
 
-    async def restart_worker(self) -> "asyncio.Task[None]":
+    async def restart_worker(self) -> asyncio.Task[None]:
         await self.worker.stop()
         self.worker.start()
         return asyncio.create_task(self.worker.api.resume())

@@ -80,7 +80,7 @@ class Host:
         await self.node.resume()
         assert self.node.status().state == "locked"
 
-    async def wait_for_error(self) -> "asyncio.Task[None]":
+    async def wait_for_error(self) -> asyncio.Task[None]:
         resuming = asyncio.create_task(self.node.resume())
         async with asyncio.timeout(10):
             while self.node.status().state != "error":  # noqa: ASYNC110  # there is no event for this state

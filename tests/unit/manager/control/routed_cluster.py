@@ -55,7 +55,7 @@ class Leader:
         self.addr = ""
         self._server: grpc.aio.Server | None = None
 
-    async def start(self) -> "Leader":
+    async def start(self) -> Leader:
         await self.world.create_cluster()
         interceptor = AccessInterceptor(lambda identity, access: None)
         server = self._server = grpc.aio.server(interceptors=[interceptor], options=list(SERVER_OPTIONS))

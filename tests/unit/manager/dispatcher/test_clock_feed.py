@@ -18,7 +18,7 @@ from worker.feeds.clock import ClockFollower
 class Agent:
     """A node whose system clock is `error` seconds ahead of the leader's first one."""
 
-    def __init__(self, leader: "Leader", node_id: str, error: float = 0) -> None:
+    def __init__(self, leader: Leader, node_id: str, error: float = 0) -> None:
         self.leader = leader
         self.error = error
         self.session = CountingSession(node_id)

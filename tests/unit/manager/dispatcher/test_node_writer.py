@@ -21,7 +21,7 @@ from tests.support.waiting import eventually
 class Counted(WriteQueue):
     count = 0
 
-    def submit(self, decide: Decide, size: int = OBJECT_SIZE, *, urgent: bool = False) -> "asyncio.Future[None]":
+    def submit(self, decide: Decide, size: int = OBJECT_SIZE, *, urgent: bool = False) -> asyncio.Future[None]:
         self.count += 1
         return super().submit(decide, size, urgent=urgent)
 
@@ -100,7 +100,7 @@ async def test_repeated_certificate_message_is_not_written(monkeypatch: pytest.M
     submitted: list[Decide] = []
     submit = WriteQueue.submit
 
-    def counted(queue: WriteQueue, decide: Decide, size: int, urgent: bool) -> "asyncio.Future[None]":
+    def counted(queue: WriteQueue, decide: Decide, size: int, urgent: bool) -> asyncio.Future[None]:
         submitted.append(decide)
         return submit(queue, decide, size, urgent=urgent)
 

@@ -44,7 +44,7 @@ async def test_get_waits_for_the_first_complete_assignments() -> None:
     assert await secrets_and_configs.get((Secret, "s1")) is None
 
 
-def message(kind: "pb.Assignments.Kind", sequence: int, **fields: object) -> pb.Assignments:
+def message(kind: pb.Assignments.Kind, sequence: int, **fields: object) -> pb.Assignments:
     return pb.Assignments(kind=kind, applies_to=sequence - 1, results_in=sequence, **fields)
 
 

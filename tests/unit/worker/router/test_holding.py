@@ -8,7 +8,6 @@ from collections.abc import AsyncIterator, Awaitable, Iterable
 from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
-from typing import TypeVar
 
 import aiohttp
 import pytest
@@ -26,7 +25,6 @@ __all__ = ["haproxy", "node"]
 pytestmark = pytest.mark.programs("haproxy", "curl")
 LOOP = asyncio.new_event_loop
 ROUTE = Route("a.test", tls="off", hold=600 * SECOND)
-T = TypeVar("T")
 
 
 @pytest.fixture
@@ -50,7 +48,7 @@ async def status_of(client: aiohttp.ClientSession, path: str = "/", method: str 
         return response.status
 
 
-async def held(node: RouterNode, requests: Iterable[Awaitable[T]]) -> "asyncio.Future[list[T]]":
+async def held[T](node: RouterNode, requests: Iterable[Awaitable[T]]) -> asyncio.Future[list[T]]:
     """Send the requests, and return when the router holds all of them."""
     before = await count_held(node)
     sent = [asyncio.ensure_future(request) for request in requests]

@@ -41,7 +41,7 @@ class Task:
         self._lines = lines
         self.closed = asyncio.Event()
 
-    async def logs(self, options: LogOptions) -> AsyncGenerator[LogBlock, None]:
+    async def logs(self, options: LogOptions) -> AsyncGenerator[LogBlock]:
         try:
             for number in range(self._lines):
                 yield LogBlock.of([LogLine("service", "node", "a", number, False, b"x" * 10_000)])

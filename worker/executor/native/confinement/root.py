@@ -28,7 +28,7 @@ def user_in(root: Path, wanted: str, added_groups: Sequence[str] = ()) -> User:
 def _text(root: Path, path: str) -> str:
     try:
         return read_inside(root, path, _MOST_BYTES).decode(errors="replace")
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return ""
     except OSError as error:
         raise TaskError(f"cannot read {path} of the container: {error.strerror}") from error

@@ -30,7 +30,7 @@ CANNOT_RUN = 126
 _CHUNK = 1 << 16
 _LINGER_SECONDS = 2.0
 """How long output is awaited after a command's end, if its children keep the output open. Docker waits as long."""
-_monitors: set["asyncio.Task[int]"] = set()
+_monitors: set[asyncio.Task[int]] = set()
 
 
 class Session:
@@ -70,7 +70,7 @@ class Session:
             self.close()
             raise
 
-    async def output(self) -> AsyncGenerator[tuple[int, bytes], None]:
+    async def output(self) -> AsyncGenerator[tuple[int, bytes]]:
         """Yield pairs of a stream and data, until the command and its output have ended."""
         clock, linger = asyncio.get_running_loop().time, _LINGER_SECONDS
         while self._outputs and linger > 0:

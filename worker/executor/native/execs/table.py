@@ -96,7 +96,7 @@ class Exec:
     def _read(self, name: str) -> Any:
         try:
             return json.loads((self.folder / name).read_bytes())
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             return None
 
 
@@ -185,7 +185,7 @@ class NativeExecs:
             raise TaskError(f"No such container: {container_id}")
         return (await create_exec(container, command)).id
 
-    async def start(self, exec_id: str) -> AsyncGenerator[tuple[int, bytes], None]:
+    async def start(self, exec_id: str) -> AsyncGenerator[tuple[int, bytes]]:
         command = self.get(exec_id)
         try:
             session = await command.start()

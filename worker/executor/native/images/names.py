@@ -41,7 +41,7 @@ def auth_file(image: str, registry_auth: str) -> bytes:
     try:
         given = json.loads(base64.urlsafe_b64decode(registry_auth + "==") or "{}") or {}
         fields = {key.lower(): value for key, value in given.items() if value}
-    except (ValueError, AttributeError, RecursionError):
+    except ValueError, AttributeError, RecursionError:
         raise TaskError("the service's credentials for the registry are damaged; send them again") from None
     if "registrytoken" in fields:
         raise TaskError("the native executor cannot use a registry token; log in with a password or an identity token")

@@ -33,7 +33,7 @@ async def look_up(image: str, registry_auth: str) -> Published:
             kind, platforms = MANIFEST, [json.loads(await _inspect(pinned, registry_auth, "--config"))]
         manifest = descriptor(document.get("mediaType") or kind, digest_of(data), len(data))
         return Published(manifest, list(map(_platform, platforms)))
-    except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
+    except ValueError, LookupError, TypeError, AttributeError, RecursionError:
         raise TaskError(f"the registry's manifest of {image} is damaged, or describes no image") from None
 
 

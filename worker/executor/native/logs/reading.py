@@ -22,7 +22,7 @@ _FIRST_PAUSE, _LAST_PAUSE = 0.01, 0.2
 """The shortest and the longest time in seconds between two checks for new output."""
 
 
-async def read(container: NativeContainer, options: LogOptions) -> AsyncGenerator[LogBlock, None]:
+async def read(container: NativeContainer, options: LogOptions) -> AsyncGenerator[LogBlock]:
     """Yield the container's output in batches. Raises TaskError if it cannot be read."""
     if driver_of(container.task).name == NO_LOGS:
         raise TaskError("configured logging driver does not support reading")
@@ -38,7 +38,7 @@ async def read(container: NativeContainer, options: LogOptions) -> AsyncGenerato
         raise TaskError(str(error)) from error
 
 
-async def read_files(log: Path, tail: int, until: "asyncio.Future[Any] | None") -> AsyncGenerator[LogBlock, None]:
+async def read_files(log: Path, tail: int, until: asyncio.Future[Any] | None) -> AsyncGenerator[LogBlock]:
     """Yield the last `tail` lines, or all if it is negative. With `until`, yield new lines until that is done."""
     files = deque[LogFile]()
     parser = Parser()

@@ -33,7 +33,7 @@ def limits_of(driver: LogDriver) -> Limits:
     if (text := driver.options.get("max-size")) is not None:
         try:
             size = parse_size(text)
-        except (InvalidArgument, OverflowError):
+        except InvalidArgument, OverflowError:
             size = 0
         if size <= 0:
             raise TaskError(f"invalid log option max-size={text}: give a size such as 10m")

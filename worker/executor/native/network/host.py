@@ -7,7 +7,6 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import cached_property
 from ipaddress import IPv4Network
 from pathlib import Path
-from typing import TypeVar
 
 from core.errors import PyswarmError
 from core.linux.conntrack import Connections
@@ -28,8 +27,6 @@ from worker.network.plan import BRIDGE_PREFIX, DEFAULT_BRIDGE, DEFAULT_LINK, Nod
 from worker.network.state import KnownNetwork
 from worker.network.uplink import default_mtu
 from worker.task_errors import TaskError, TemporaryError
-
-T = TypeVar("T")
 
 
 class HostNetwork:
@@ -157,7 +154,7 @@ class HostNetwork:
                         devices.route_loopback(bridge)
 
 
-async def _in_thread(function: Callable[..., T], *arguments: object) -> T:
+async def _in_thread[T](function: Callable[..., T], *arguments: object) -> T:
     try:
         return await asyncio.to_thread(function, *arguments)
     except (PyswarmError, OSError) as error:

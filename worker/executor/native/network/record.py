@@ -46,7 +46,7 @@ def load(folder: Path) -> Record:
     """Return an empty record if the task is not connected."""
     try:
         data = json.loads((folder / _FILE).read_bytes())
-    except (FileNotFoundError, ValueError):  # links are created only after the record is complete
+    except FileNotFoundError, ValueError:  # links are created only after the record is complete
         return Record()
     return Record(
         tuple(Link(name, bridge, tuple(addresses), mac) for name, bridge, addresses, mac in data["links"]),

@@ -63,7 +63,7 @@ class VolumeFolders:
             return Volume(name, folder / _DATA, dict(found["labels"]), dict(found["options"]), file.stat().st_mtime_ns)
         except FileNotFoundError:  # a user has copied the folder from an engine
             return Volume(name, folder / _DATA, {}, {})
-        except (ValueError, LookupError, TypeError):
+        except ValueError, LookupError, TypeError:
             raise VolumeError(f"{folder / _DESCRIPTION} is damaged; delete it if the volume has no options") from None
 
     async def provide(self, name: str, labels: Mapping[str, str], options: Mapping[str, str]) -> Volume:

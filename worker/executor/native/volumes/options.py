@@ -55,7 +55,7 @@ class DeviceMount(NamedTuple):
             return self.device.lstrip("/").partition("/")[0]
         return stated[-1] if stated else ""
 
-    def with_address(self, address: str) -> "DeviceMount":
+    def with_address(self, address: str) -> DeviceMount:
         return self._replace(data=(*(word for word in self.data if not word.startswith("addr=")), f"addr={address}"))
 
 

@@ -24,7 +24,7 @@ _ARM_CHANCE = 0.3
 
 
 class UnevenAgent(MixedAgent):
-    def __init__(self, world: "UnevenWorld", node_id: str, description: NodeDescription) -> None:
+    def __init__(self, world: UnevenWorld, node_id: str, description: NodeDescription) -> None:
         number = len(world.agents)
         architecture = ARM64 if number and world.choices.random() < _ARM_CHANCE else AMD64
         features = (*description.network_features, PROBES)

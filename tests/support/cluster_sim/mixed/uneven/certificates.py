@@ -7,7 +7,7 @@ from dataclasses import replace
 from functools import partial
 from random import Random
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from core.clock import SECOND
 from core.errors import Unavailable
@@ -28,7 +28,6 @@ if TYPE_CHECKING:
     from tests.support.cluster_sim.mixed.uneven.agent import UnevenAgent
     from tests.support.cluster_sim.mixed.uneven.world import UnevenWorld
 
-T = TypeVar("T")
 _PERIOD = 5
 """The seconds for which the renewals run at a time."""
 
@@ -36,7 +35,7 @@ _PERIOD = 5
 class Certificates:
     """The cluster is two months old. The nodes' first certificates are not yet due for renewal."""
 
-    def __init__(self, world: "UnevenWorld") -> None:
+    def __init__(self, world: UnevenWorld) -> None:
         self._world = world
         self._rng = Random(world.rng.random())
         self._loop = SimulatedLoop(self._rng)
@@ -46,21 +45,21 @@ class Certificates:
         world.cluster.write(lambda tx: tx.update(replace(tx.cluster, root_ca=root_ca)))
         self._run()
 
-    def is_valid(self, agent: "UnevenAgent", time: int) -> bool:
+    def is_valid(self, agent: UnevenAgent, time: int) -> bool:
         credentials = self._credentials[agent.id]
         return credentials.not_before <= time < credentials.expires_at
 
-    def allow_connection(self, one: "UnevenAgent", other: "UnevenAgent") -> bool:
+    def allow_connection(self, one: UnevenAgent, other: UnevenAgent) -> bool:
         return self.is_valid(one, other.system_time()) and self.is_valid(other, one.system_time())
 
-    def start_renewals(self, agent: "UnevenAgent") -> None:
+    def start_renewals(self, agent: UnevenAgent) -> None:
         if agent.id not in self._credentials:
             self._credentials[agent.id] = self._first_credentials(agent)
         ask = partial(self._ask, agent)
         renewer = Renewer(self._credentials[agent.id], lambda bundle: None, ask, agent.machine, self._rng)
         self._renewals[agent.id] = self._loop.spawn(renewer.run())
 
-    def stop_renewals(self, agent: "UnevenAgent") -> None:
+    def stop_renewals(self, agent: UnevenAgent) -> None:
         self._renewals[agent.id].cancel()
 
     def close(self) -> None:
@@ -74,7 +73,7 @@ class Certificates:
         with self._loop.running():
             self._loop.run(_PERIOD)
 
-    def _first_credentials(self, agent: "UnevenAgent") -> Credentials:
+    def _first_credentials(self, agent: UnevenAgent) -> Credentials:
         cluster = self._world.cluster.store.cluster
         root = cluster.root_ca
         identity = NodeIdentity(agent.id, self._world.usual_spec(agent.id).role, cluster.id)
@@ -86,11 +85,11 @@ class Certificates:
         credentials.subscribe(lambda: self._tell_renewal(agent))
         return credentials
 
-    def _tell_renewal(self, agent: "UnevenAgent") -> None:
+    def _tell_renewal(self, agent: UnevenAgent) -> None:
         days = (self._credentials[agent.id].expires_at - self._world.now) // DAY
         self._world.story.tell(f"{agent.id} has a new certificate, which expires in {days} days")
 
-    async def _ask(self, agent: "UnevenAgent", csr: bytes) -> ca_pb2.IssueCertificateResponse:
+    async def _ask(self, agent: UnevenAgent, csr: bytes) -> ca_pb2.IssueCertificateResponse:
         """Ask as a daemon does: its own manager, and then the leader."""
         leader = self._world.leader
         if agent.id in self._world.manager_ids:
@@ -100,7 +99,7 @@ class Certificates:
             raise Unavailable("no manager can be reached")
         return await self._authority(leader).renew(agent.id, csr)
 
-    def _authority(self, manager: "UnevenAgent") -> Authority:
+    def _authority(self, manager: UnevenAgent) -> Authority:
         world = self._world
         consensus = SimpleNamespace(leadership=SimpleNamespace(is_leader=world.leader is manager, leader_addr=""))
         replicator = SimpleNamespace(update=self._write)
@@ -109,5 +108,5 @@ class Certificates:
             world.view, replicator, consensus, credentials, manager.machine, world.cluster.new_id, lambda: world.view
         )
 
-    async def _write(self, decide: Callable[[Transaction], T]) -> T:
+    async def _write[T](self, decide: Callable[[Transaction], T]) -> T:
         return self._world.cluster.write(decide, Writer.AGENTS)

@@ -24,7 +24,7 @@ _PERIOD = 2 * SECOND
 
 
 class _Session:
-    def __init__(self, agent: "UnevenAgent") -> None:
+    def __init__(self, agent: UnevenAgent) -> None:
         self.node_id = agent.id
         self._agent = agent
 
@@ -35,7 +35,7 @@ class _Session:
 
 
 class LeaderClock:
-    def __init__(self, world: "UnevenWorld", leader: "UnevenAgent") -> None:
+    def __init__(self, world: UnevenWorld, leader: UnevenAgent) -> None:
         self._world = world
         self._leader = leader
         self._steady = steady = leader.steady_clock

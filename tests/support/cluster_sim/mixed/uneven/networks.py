@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class PlannedNetworks(HeldNetworks):
-    def __init__(self, world: "UnevenWorld", agent: "UnevenAgent", on_applied: Callable[[], None]) -> None:
+    def __init__(self, world: UnevenWorld, agent: UnevenAgent, on_applied: Callable[[], None]) -> None:
         super().__init__(world, agent.id, on_applied)
         self.described: Networks = {}
         """The networks as the leader has sent them."""

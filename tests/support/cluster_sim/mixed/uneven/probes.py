@@ -24,7 +24,7 @@ _MTU = 1450
 class Probes:
     """To save time, the rounds pause while all probes return and change nothing. `resume` ends the pause."""
 
-    def __init__(self, world: "UnevenWorld", agent: "UnevenAgent") -> None:
+    def __init__(self, world: UnevenWorld, agent: UnevenAgent) -> None:
         self._world = world
         self._agent = agent
         self._peers = Peers(agent.id)

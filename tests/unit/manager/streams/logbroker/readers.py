@@ -18,7 +18,7 @@ class Reader:
 
     lines: list[LogLine] = field(default_factory=list)
     error: Exception | None = None
-    job: "asyncio.Task[None] | None" = None
+    job: asyncio.Task[None] | None = None
 
     @property
     def texts(self) -> list[str]:

@@ -51,7 +51,7 @@ def web(service_id: str = "s1", name: str = "web", **labels: str) -> Service:
     return Service(id=service_id, spec=ServiceSpec(name=name, labels=labels))
 
 
-async def next_changes(watch: AsyncGenerator[Changes, None], count: int) -> list[str]:
+async def next_changes(watch: AsyncGenerator[Changes], count: int) -> list[str]:
     """Return at least `count` changes, each as `version KIND id`."""
     lines: list[str] = []
     async with aclosing(watch) as stream:

@@ -99,6 +99,8 @@ def test_containers_survive_upgrade_and_removal_of_the_package(machine, package,
     wait_for_task(machine)
     assert machine.run("pyswarm", "version", "--format", "{{.Server.Version}}").stdout == f"{NEWER}\n"
     assert machine.run("docker", "ps", "-q").stdout.split() == [container]
+    relay = ("pgrep", "--list-full", "--full", "ingress.relay")
+    wait_for("the relay is of the new version", lambda: f"/{NEWER}-" in machine.run(*relay, check=False).stdout)
     pid = machine.run("docker", "inspect", "--format", "{{.State.Pid}}", container).stdout.strip()
     assert "web" in machine.run("docker", "--host", f"unix:///proc/{pid}/root/docker.sock", "service", "ls").stdout
 

@@ -25,8 +25,12 @@ async def cluster() -> AsyncIterator[Relays]:
         yield started
 
 
-async def test_relay_of_another_version_is_replaced_and_keeps_its_connections(
-    cluster: Relays, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(
+    ("setting", "value"),
+    [("ingress.control.VERSION", control.VERSION + 1), ("sys.prefix", "/opt/pyswarm/versions/new")],
+)
+async def test_relay_of_another_version_or_installation_is_replaced_and_keeps_its_connections(
+    cluster: Relays, monkeypatch: pytest.MonkeyPatch, setting: str, value: object
 ) -> None:
     port = free_port()
     ports = await cluster.start(2)
@@ -35,7 +39,7 @@ async def test_relay_of_another_version_is_replaced_and_keeps_its_connections(
     reader, writer = await asyncio.open_connection("127.0.0.2", port)
     assert await reader.readline() == b"a\n"
     await ports.stop()
-    monkeypatch.setattr(control, "VERSION", control.VERSION + 1)
+    monkeypatch.setattr(setting, value)
     new = cluster.ports[2] = cluster.make(2)
     await new.start()
     assert await ask(2, port) == "a", "the old relay must serve the port until `apply` is called"

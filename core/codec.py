@@ -173,8 +173,8 @@ def _field(hint: Any) -> tuple[_Encode | None, _Decode | None, Any]:
     if get_origin(hint) in (Union, types.UnionType):
         (hint,) = (item for item in get_args(hint) if item is not type(None))
         return *_value(hint), None
-    if get_origin(hint) is Mapping:
-        return dict, dict, {}
+    if get_origin(hint) is frozendict:
+        return dict, frozendict, frozendict()
     if get_origin(hint) is not tuple:
         return *_value(hint), hint(0) if issubclass(hint, IntEnum) else hint()
     encode_item, decode_item = _value(get_args(hint)[0])

@@ -5,7 +5,6 @@ The relay process imports this module, so import no large modules here.
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
-from types import MappingProxyType
 from typing import Any, NamedTuple
 
 from core.errors import InvalidArgument
@@ -53,7 +52,7 @@ class Plan(NamedTuple):
     """Addresses of this node's containers, for other relays."""
     nodes: frozenset[str]
     """IDs of the nodes whose relays may connect to this relay."""
-    proxied: Mapping[Binding, int] = MappingProxyType({})
+    proxied: Mapping[Binding, int] = frozendict()
     """Maps published TCP ports to their version of the PROXY protocol."""
     drained: frozenset[Binding] = frozenset()
     """The ports whose PROXY headers say that this node is drained."""

@@ -110,7 +110,7 @@ class NodeWatch:
             shortages=shortages,
             overloads=overloads,
             encryption_problem=self._networks.encryption_problem,
-            far_nodes=self._networks.far_nodes,
+            far_nodes=frozendict(self._networks.far_nodes),
             host_subnets=self._networks.host_subnets,
             host_routes=(*self._networks.host_routes, *found.host_routes),
             volume_features=self._volumes.features if self._volumes is not None else (),

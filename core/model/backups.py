@@ -3,7 +3,6 @@
 Times are nanoseconds since the epoch; 0 means none. Sizes are bytes.
 """
 
-from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from core.model.meta import Meta
@@ -121,7 +120,7 @@ class BackupCheck:
 @dataclass(frozen=True, slots=True)
 class BackupTargetSpec:
     name: str = ""
-    labels: Mapping[str, str] = field(default_factory=dict)
+    labels: frozendict[str, str] = frozendict()
     url: str = ""
     """A location in restic's syntax, such as `s3:https://host/bucket` or `/mnt/backups`. Each volume has the
     repository `URL/NAME`."""

@@ -1,6 +1,5 @@
 """The certificates of routes. docs/reference/routes.md describes the behaviour."""
 
-from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from core.model.meta import Meta
@@ -18,7 +17,7 @@ ROOT = "@root"
 class CertificateSpec:
     name: str = ""
     """A host name, ROOT, or the `tls` value of the routes that use an own certificate, such as `secret:shop`."""
-    labels: Mapping[str, str] = field(default_factory=dict)
+    labels: frozendict[str, str] = frozendict()
     issuer: str = ""
     """ACME, INTERNAL or OWN."""
 

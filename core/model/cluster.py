@@ -1,6 +1,5 @@
 """The cluster's own object, with its certificate authority. Times are nanoseconds since the epoch; 0 means none."""
 
-from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from core.formats import FORMAT
@@ -56,7 +55,7 @@ class Cluster:
     meta: Meta = field(default_factory=Meta)
     spec: ClusterSpec = field(default_factory=ClusterSpec)
     root_ca: RootCA = field(default_factory=RootCA)
-    removed_nodes: Mapping[str, int] = field(default_factory=dict)
+    removed_nodes: frozendict[str, int] = frozendict()
     """Maps ids of removed nodes to the time (ns) until which each id is kept."""
     unlock_key: bytes = field(default=b"", repr=False)
     """A key of 32 bytes that encrypts the managers' keys on disk; empty if autolock is off."""

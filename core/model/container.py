@@ -1,6 +1,5 @@
 """The types that describe a service's containers. Durations are nanoseconds, sizes are bytes."""
 
-from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from core.clock import SECOND
@@ -24,9 +23,9 @@ class BindOptions:
 @dataclass(frozen=True, slots=True)
 class VolumeOptions:
     no_copy: bool = False
-    labels: Mapping[str, str] = field(default_factory=dict)
+    labels: frozendict[str, str] = frozendict()
     driver: str = ""
-    driver_options: Mapping[str, str] = field(default_factory=dict)
+    driver_options: frozendict[str, str] = frozendict()
     subpath: str = ""
     """Empty for the whole volume."""
 
@@ -132,7 +131,7 @@ class Privileges:
 @dataclass(frozen=True, slots=True)
 class ContainerSpec:
     image: str = ""
-    labels: Mapping[str, str] = field(default_factory=dict)
+    labels: frozendict[str, str] = frozendict()
     command: tuple[str, ...] = ()
     """Replaces the image's entry point. `("",)` only removes it."""
     args: tuple[str, ...] = ()
@@ -156,7 +155,7 @@ class ContainerSpec:
     health_check: HealthCheck | None = None
     secrets: tuple[SecretReference, ...] = ()
     configs: tuple[ConfigReference, ...] = ()
-    sysctls: Mapping[str, str] = field(default_factory=dict)
+    sysctls: frozendict[str, str] = frozendict()
     cap_add: tuple[str, ...] = ()
     cap_drop: tuple[str, ...] = ()
     ulimits: tuple[Ulimit, ...] = ()

@@ -1,7 +1,6 @@
 """Names of services and tasks, which a node's containers look up by DNS."""
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Protocol
 
 from core.model.network import NetworkError
@@ -18,7 +17,7 @@ class DNSZone:
     """For the names of a network, the network's id."""
     gateway: str = ""
     """The network's containers send their DNS queries to this address. Empty if the zone is not a network's."""
-    records: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    records: frozendict[str, tuple[str, ...]] = frozendict()
     """Maps names in lower case to addresses. Queries for a name without addresses get an empty response.
 
     The value for a reverse lookup, such as of `3.1.0.10.in-addr.arpa`, is one name that ends with a dot.

@@ -1,6 +1,5 @@
 """The variables that the cluster stores for a stack. They take the place of the project's `.env`."""
 
-from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from core.model.meta import Meta
@@ -13,4 +12,4 @@ class Environment:
     id: str
     meta: Meta = field(default_factory=Meta)
     stack: str = ""
-    variables: Mapping[str, str] = field(default_factory=dict, repr=False)
+    variables: frozendict[str, str] = field(default=frozendict(), repr=False)

@@ -4,7 +4,6 @@ Managers store only this description. The data is in the blob stores of the hold
 epoch; sizes are bytes. docs/reference/images.md describes the behaviour.
 """
 
-from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from core.model.meta import Meta
@@ -26,7 +25,7 @@ class Blob:
 class ImageSpec:
     name: str = ""
     """Without registry, tag and digest, such as `shop/web`."""
-    labels: Mapping[str, str] = field(default_factory=dict)
+    labels: frozendict[str, str] = frozendict()
     digest: str = ""
     """The digest of the manifest or index."""
     blobs: tuple[Blob, ...] = ()

@@ -4,7 +4,6 @@ Each node's kernel forwards connections to the backends. A relay, which is a pro
 connections that the kernel cannot forward.
 """
 
-from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Protocol as TypingProtocol
 
@@ -92,9 +91,9 @@ class IngressNetwork:
     bridge: str
     device: str
     """The VXLAN device that connects the bridge to other nodes."""
-    tasks: Mapping[str, str]
+    tasks: frozendict[str, str]
     """Maps task ids to IPv4 addresses."""
-    nodes: Mapping[str, str]
+    nodes: frozendict[str, str]
     """Maps node ids to addresses."""
     unusable: frozenset[str] = frozenset()
     """The ids of the tasks that this node does not reach, or that have ended without a leader's notice."""

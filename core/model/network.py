@@ -1,6 +1,5 @@
 """Networks of tasks, and the messages that describe these networks to nodes."""
 
-from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from hashlib import sha256
@@ -33,16 +32,16 @@ class Subnet:
     """The address of every node's bridge; in a spec, empty for the first address."""
     ip_range: str = ""
     """Addresses are only assigned from this part of `subnet`; empty for the whole subnet."""
-    reserved: Mapping[str, str] = field(default_factory=dict)
+    reserved: frozendict[str, str] = frozendict()
     """Maps names to addresses that are never assigned."""
 
 
 @dataclass(frozen=True, slots=True)
 class NetworkSpec:
     name: str = ""
-    labels: Mapping[str, str] = field(default_factory=dict)
+    labels: frozendict[str, str] = frozendict()
     driver: str = "overlay"
-    options: Mapping[str, str] = field(default_factory=dict)
+    options: frozendict[str, str] = frozendict()
     internal: bool = False
     """Whether the network has no connection to the outside."""
     attachable: bool = False
@@ -51,7 +50,7 @@ class NetworkSpec:
     """Whether published ports use this network. A cluster has at most one such network."""
     ipv6: bool = False
     ipam_driver: str = ""
-    ipam_options: Mapping[str, str] = field(default_factory=dict)
+    ipam_options: frozendict[str, str] = frozendict()
     subnets: tuple[Subnet, ...] = ()
 
 
@@ -59,7 +58,7 @@ class NetworkSpec:
 class NetworkReference:
     network_id: str = ""
     aliases: tuple[str, ...] = ()
-    driver_options: Mapping[str, str] = field(default_factory=dict)
+    driver_options: frozendict[str, str] = frozendict()
     address: str = field(default="", metadata={"pyswarm_only": True})
     """The fixed IPv4 address of a service's only task, without a prefix length; empty if the allocator chooses it."""
 
@@ -119,10 +118,10 @@ class NetworkSettings:
     subnets: tuple[Subnet, ...] = ()
     internal: bool = False
     ingress: bool = False
-    options: Mapping[str, str] = field(default_factory=dict)
+    options: frozendict[str, str] = frozendict()
     data_path_port: int = 0
     """The UDP port for packets between nodes; 0 for the default port."""
-    labels: Mapping[str, str] = field(default_factory=dict)
+    labels: frozendict[str, str] = frozendict()
     """This and the next two fields are only shown to users."""
     attachable: bool = False
     created_at: int = 0

@@ -1,6 +1,5 @@
 """Receivers of the leader's messages. Times are nanoseconds since the epoch."""
 
-from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from core.model.meta import Meta
@@ -9,7 +8,7 @@ from core.model.meta import Meta
 @dataclass(frozen=True, slots=True)
 class NotifierSpec:
     name: str = ""
-    labels: Mapping[str, str] = field(default_factory=dict)
+    labels: frozendict[str, str] = frozendict()
     url: str = field(default="", repr=False)
     """A URL of the library apprise, or for a heartbeat one of HTTP. It is a secret."""
     is_heartbeat: bool = False

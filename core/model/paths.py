@@ -1,6 +1,5 @@
 """Paths on the nodes that services mount. Times are nanoseconds since the epoch."""
 
-from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import IntEnum
 
@@ -60,7 +59,7 @@ class PathOrder:
 class HostPathSpec:
     name: str = ""
     """The absolute path."""
-    labels: Mapping[str, str] = field(default_factory=dict)
+    labels: frozendict[str, str] = frozendict()
     node: str = ""
     """The node that a user has chosen as the home, if any."""
     creates: bool = False
@@ -89,7 +88,7 @@ class HostPath:
     """Whether tasks run only on nodes that see the folder of `node_id`."""
     is_creating: bool = False
     """Whether that node must still create the folder."""
-    targets: Mapping[str, str] = field(default_factory=dict)
+    targets: frozendict[str, str] = frozendict()
     """Maps the names of the services that last wrote the path to the targets of their mounts."""
 
 

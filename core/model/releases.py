@@ -1,6 +1,5 @@
 """Releases, and the requests that make them. core.settings.releases has the values of their codes."""
 
-from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from core.model.meta import Meta
@@ -31,7 +30,7 @@ class ReleaseInputs:
     has_stored_variables: bool = False
     has_named_files: bool = False
     """Whether flags, the shell or the stored variables chose files, and not only the folder's contents."""
-    variable_digests: Mapping[str, str] = field(default_factory=dict, repr=False)
+    variable_digests: frozendict[str, str] = field(default=frozendict(), repr=False)
     """Those of the stored variables, by their names. Empty if only some services were deployed."""
     services: tuple[str, ...] = ()
     """The names of the services that these files and profiles describe. Empty in records of 0.7.0 and earlier."""
@@ -91,7 +90,7 @@ class UpdatePlan:
     """The number of replicas that start although their restart policy has left them off."""
     may_lack_memory: bool = False
     """Whether the file demands an overlap for which the measured memory is not enough."""
-    task_limits: Mapping[str, int] = field(default_factory=dict)
+    task_limits: frozendict[str, int] = frozendict()
     """How many of the service's tasks each node with little memory may have at the same time, by the node's id."""
 
 
@@ -263,7 +262,7 @@ class ReleaseRequest:
     """A release's number; 0 for the state before the last change."""
     run_jobs: bool = False
     """Whether a rollback includes one-shot services."""
-    credentials: Mapping[str, str] = field(default_factory=dict, repr=False)
+    credentials: frozendict[str, str] = field(default=frozendict(), repr=False)
     """The registries' credentials for a rollback, by the names of the services."""
     ttl: int | None = None
     """The time after which the leader removes the stack; 0 ends an earlier ttl."""
@@ -328,9 +327,9 @@ class ReleaseResult:
     objects: tuple[ReleasedObject, ...] = ()
     skipped: tuple[str, ...] = ()
     """The one-shot services that a rollback leaves alone."""
-    outages: Mapping[str, str] = field(default_factory=dict)
+    outages: frozendict[str, str] = frozendict()
     """The announcements of restarts that clients will notice, by the services' names. Only a dry run has them."""
     gaps: tuple[str, ...] = ()
     """The same for routes, ports and networks that change their services."""
-    repeated_outages: Mapping[str, str] = field(default_factory=dict)
+    repeated_outages: frozendict[str, str] = frozendict()
     """The `outages` that the services' last updates had too, without the advice."""

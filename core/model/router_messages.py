@@ -1,6 +1,6 @@
 """The messages between the leader and the nodes that run a router."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -37,7 +37,7 @@ class RouteServer:
     address: str = ""
     """The task's IPv4 address in the ingress network, without prefix length."""
     is_canary: bool = False
-    ports: Mapping[str, int] = field(default_factory=dict)
+    ports: frozendict[str, int] = frozendict()
     """Maps route keys to ports, where a task of the previous spec differs from the route. Use `port_for`."""
 
     def port_for(self, route: Route) -> int:
@@ -63,7 +63,7 @@ class RoutedService:
     """Sorted by task id."""
     canary_share: int = 0
     """The percentage of requests for all canary servers together."""
-    passwords: Mapping[str, str] = field(default_factory=dict, repr=False)
+    passwords: frozendict[str, str] = field(default=frozendict(), repr=False)
     """Maps the routes' `password` to htpasswd lines. A route without an entry accepts no one."""
     fallback: Fallback | None = None
     maintenance: Maintenance | None = None
@@ -71,7 +71,7 @@ class RoutedService:
     """Whether a task that leaves `servers` loses its endless streams."""
     avoids_outliers: bool = False
     """Whether a task that does clearly worse than the others gets no new clients for a while."""
-    pages: Mapping[str, str] = field(default_factory=dict, repr=False)
+    pages: frozendict[str, str] = field(default=frozendict(), repr=False)
     """Maps the routes' `page` to HTML. A route without an entry has the router's own pages."""
     stopped_task_id: str = ""
     """Set while requests wait for the successor of this task."""

@@ -60,8 +60,8 @@ def with_data(item: SecretOrConfig, data: bytes) -> SecretOrConfig:
 
 def with_labels(item: SecretOrConfig, labels: Mapping[str, str]) -> SecretOrConfig:
     if isinstance(item, Secret):
-        return replace(item, spec=replace(item.spec, labels=labels))
-    return replace(item, spec=replace(item.spec, labels=labels))
+        return replace(item, spec=replace(item.spec, labels=frozendict(labels)))
+    return replace(item, spec=replace(item.spec, labels=frozendict(labels)))
 
 
 def referring_to[R: (SecretReference, ConfigReference)](reference: R, item_id: str) -> R:

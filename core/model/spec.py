@@ -4,7 +4,6 @@ Several objects can share one spec, so do not change the mappings in a spec. `No
 Do not replace it by the default, because the API returns a spec as it was sent.
 """
 
-from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -83,7 +82,7 @@ class Placement:
 @dataclass(frozen=True, slots=True)
 class LogDriver:
     name: str = ""
-    options: Mapping[str, str] = field(default_factory=dict)
+    options: frozendict[str, str] = frozendict()
 
 
 class _Labelled:
@@ -103,7 +102,7 @@ class TaskSpec(_Labelled):
     force_update: int = 0
     runtime: str = ""
     log_driver: LogDriver | None = None
-    service_labels: Mapping[str, str] = field(default_factory=dict, compare=False)
+    service_labels: frozendict[str, str] = field(default=frozendict(), compare=False)
     """The service's labels, for templates. A change of these labels does not replace tasks."""
     node_networks: tuple[str, ...] = ()
     """The node's own network for the containers: `("host",)` or `("bridge",)`. If empty, containers without any
@@ -172,7 +171,7 @@ class ServiceDependency:
 @dataclass(frozen=True, slots=True)
 class ServiceSpec(_Labelled):
     name: str = ""
-    labels: Mapping[str, str] = field(default_factory=dict)
+    labels: frozendict[str, str] = frozendict()
     task: TaskSpec = field(default_factory=TaskSpec)
     mode: ServiceMode = ServiceMode.REPLICATED
     replicas: int | None = None
@@ -203,7 +202,7 @@ class ServiceSpec(_Labelled):
 @dataclass(frozen=True, slots=True)
 class NodeSpec:
     name: str = ""
-    labels: Mapping[str, str] = field(default_factory=dict)
+    labels: frozendict[str, str] = frozendict()
     role: Role = Role.WORKER
     """The requested role. `Node.role` is the role in the node's certificate."""
     availability: Availability = Availability.ACTIVE
@@ -212,7 +211,7 @@ class NodeSpec:
 @dataclass(frozen=True, slots=True)
 class ClusterSpec:
     name: str = "default"
-    labels: Mapping[str, str] = field(default_factory=dict)
+    labels: frozendict[str, str] = frozendict()
     task_history_limit: int = 5
     """The number of task objects to keep for each slot, including the current task; a negative number keeps all."""
     heartbeat_period: int = 1_000_000_000
@@ -259,7 +258,7 @@ class ClusterSpec:
 @dataclass(frozen=True, slots=True)
 class SecretSpec:
     name: str = ""
-    labels: Mapping[str, str] = field(default_factory=dict)
+    labels: frozendict[str, str] = frozendict()
     data: bytes = field(default=b"", repr=False)
     templating: str = ""
 
@@ -267,6 +266,6 @@ class SecretSpec:
 @dataclass(frozen=True, slots=True)
 class ConfigSpec:
     name: str = ""
-    labels: Mapping[str, str] = field(default_factory=dict)
+    labels: frozendict[str, str] = frozendict()
     data: bytes = field(default=b"", repr=False)
     templating: str = ""

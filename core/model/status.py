@@ -1,6 +1,5 @@
 """Reports of nodes, and the progress of updates and jobs. Times are nanoseconds since the epoch; 0 means no time."""
 
-from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
@@ -102,7 +101,7 @@ class NodeDescription:
     platform: Platform = field(default_factory=Platform)
     resources: Resources = field(default_factory=Resources)
     engine_version: str = ""
-    engine_labels: Mapping[str, str] = field(default_factory=dict)
+    engine_labels: frozendict[str, str] = frozendict()
     plugins: tuple[Plugin, ...] = ()
     engine_error: str = ""
     """Why the node cannot run tasks."""
@@ -138,7 +137,7 @@ class NodeDescription:
     shortages: tuple[str, ...] = ()
     """Values of Shortage."""
     overloads: tuple[Overload, ...] = ()
-    far_nodes: Mapping[str, int] = field(default_factory=dict)
+    far_nodes: frozendict[str, int] = frozendict()
     """The round trips (ns) to those of the node's partners that are far away, by hostname."""
 
     @property

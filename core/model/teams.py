@@ -1,6 +1,5 @@
 """Teams, users and the gateway. Times are nanoseconds since the epoch; sizes are bytes."""
 
-from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from core.model.meta import Meta
@@ -30,7 +29,7 @@ class TaskLimits:
 @dataclass(frozen=True, slots=True)
 class TeamSpec:
     name: str = ""
-    labels: Mapping[str, str] = field(default_factory=dict)
+    labels: frozendict[str, str] = frozendict()
     stacks: tuple[str, ...] = ()
     """The names of the team's stacks. A name may end with `*`."""
     domains: tuple[str, ...] = ()
@@ -48,14 +47,14 @@ class TeamSpec:
 @dataclass(frozen=True, slots=True)
 class UserSpec:
     name: str = ""
-    labels: Mapping[str, str] = field(default_factory=dict)
+    labels: frozendict[str, str] = frozendict()
     grants: tuple[str, ...] = ()
     """`admin`, `deployer:TEAM` or `viewer:TEAM`."""
     email: str = ""
     """By this address, the gateway's OIDC provider names a person."""
     issuer: str = ""
     """The OIDC issuer of a CI system."""
-    claims: Mapping[str, str] = field(default_factory=dict)
+    claims: frozendict[str, str] = frozendict()
     """What the ID tokens of that issuer must have."""
     account: str = ""
     """Names a person instead of `email`: the provider's issuer, a space, and the subject."""

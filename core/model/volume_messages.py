@@ -3,7 +3,6 @@
 Times are nanoseconds since the epoch; 0 means none. Sizes are bytes.
 """
 
-from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import IntEnum
 
@@ -102,7 +101,7 @@ class VolumeJobStatus:
     """For CHECK_BACKUP: the repository is on another machine, judging by its URL and its filesystem."""
     pause: int = 0
     """For BACKUP and SEND_STANDBY: how long (ns) the containers were paused or stopped, also after a failure."""
-    partner_snapshots: Mapping[str, str] = field(default_factory=dict)
+    partner_snapshots: frozendict[str, str] = frozendict()
     """For RESTORE: see `VolumeTransfer.partner_snapshots`. The node reports them before it fetches the data."""
 
 
@@ -144,7 +143,7 @@ class VolumeHome:
     has_data: bool = False
     is_installed: bool = False
     origin: str = ""
-    labels: Mapping[str, str] = field(default_factory=dict)
+    labels: frozendict[str, str] = frozendict()
     """The labels with which the node creates the engine's volume."""
     was_moved: bool = False
     """Whether the new home has all data of this node's volume, so that the copy here may expire."""
@@ -192,7 +191,7 @@ class VolumeJob:
     ticket: str = field(default="", repr=False)
     """The same for the sender and the receiver, and different for each volume and attempt."""
     images: tuple[VolumeImage, ...] = ()
-    labels: Mapping[str, str] = field(default_factory=dict)
+    labels: frozendict[str, str] = frozendict()
     """The volume's settings, for `core.settings.volumes.settings_of`."""
     repository: str = ""
     credentials: bytes = field(default=b"", repr=False)

@@ -27,7 +27,7 @@ BACKUP_LABEL = "pyswarm.volume.backup"
 class VolumeSpec:
     name: str = ""
     """The engine's name of the volume, with templates expanded. Case matters."""
-    labels: Mapping[str, str] = field(default_factory=dict)
+    labels: frozendict[str, str] = frozendict()
     """Set by `volume update`. These labels override those of the services' mounts."""
 
 
@@ -95,7 +95,7 @@ class VolumeTransfer:
     """The time of the restored data, once it has been copied."""
     restored_id: str = ""
     """The id of the restored snapshot, once it has been copied."""
-    partner_snapshots: Mapping[str, str] = field(default_factory=dict)
+    partner_snapshots: frozendict[str, str] = frozendict()
     """The ids of the other snapshots of its pause, by their volumes' names. An id is empty if it was not found."""
     adds_partners: bool = False
     """Whether the other volumes of the snapshot's pause join this restore when the node reports them."""
@@ -147,7 +147,7 @@ class Volume:
     """The id of the copy on the home that becomes this generation; empty for the engine's volume."""
     moved_from: str = ""
     """The node from which a move has brought this generation."""
-    mount_labels: Mapping[str, str] = field(default_factory=dict)
+    mount_labels: frozendict[str, str] = frozendict()
     """The volume's labels in the services' mounts."""
     service_name: str = ""
     slot: int = 0
@@ -247,7 +247,7 @@ class VolumeCommand:
     node: str = ""
     """A node's id or hostname."""
     copy_id: str = ""
-    labels: Mapping[str, str] = field(default_factory=dict)
+    labels: frozendict[str, str] = frozendict()
     removed_labels: tuple[str, ...] = ()
     snapshot: str = ""
     target: str = ""

@@ -13,4 +13,6 @@ def with_limit(driver: LogDriver, limit: int) -> LogDriver:
     """Return the driver with options that keep its files below `limit` bytes, unless it has a size already."""
     if not limit or driver.name != UNROTATED_DRIVER or "max-size" in driver.options:
         return driver
-    return LogDriver(driver.name, {"max-file": str(_FILES), **driver.options, "max-size": str(limit // _FILES)})
+    return LogDriver(
+        driver.name, frozendict({"max-file": str(_FILES), **driver.options, "max-size": str(limit // _FILES)})
+    )

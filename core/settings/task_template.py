@@ -100,8 +100,8 @@ class _Expansion:
             mount, source=self._text(mount.source, where), target=self._text(mount.target, where), volume=volume
         )
 
-    def _values(self, values: Mapping[str, str], where: str) -> Mapping[str, str]:
-        return {key: self._text(value, where) for key, value in values.items()}
+    def _values(self, values: Mapping[str, str], where: str) -> frozendict[str, str]:
+        return frozendict({key: self._text(value, where) for key, value in values.items()})
 
     def _text(self, text: str, where: str) -> str:
         if _OPENING not in text:

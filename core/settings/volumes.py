@@ -164,7 +164,7 @@ def without_volume_settings(spec: model.TaskSpec) -> model.TaskSpec:
         labels = {key: value for key, value in mount.volume.labels.items() if not key.startswith(PREFIX)}
         if from_image(mount) is FromImage.ADD:
             labels[FROM_IMAGE] = FromImage.ADD
-        return replace(mount, volume=replace(mount.volume, labels=labels))
+        return replace(mount, volume=replace(mount.volume, labels=frozendict(labels)))
 
     return replace(spec, container=replace(spec.container, mounts=tuple(map(plain, spec.container.mounts))))
 

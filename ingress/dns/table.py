@@ -50,7 +50,7 @@ def dns_difference(old: DNSTable, new: DNSTable) -> DNSChange:
         if before == zone:
             continue
         records = {name: found for name, found in zone.records.items() if before.records.get(name) != found}
-        zones.append(DNSZone(zone_id, zone.gateway, records))
+        zones.append(DNSZone(zone_id, zone.gateway, frozendict(records)))
         if removed := tuple(sorted(before.records.keys() - zone.records.keys())):
             removed_records[zone_id] = removed
     return DNSChange(
@@ -81,7 +81,7 @@ def dns_change_from_json(data: Any) -> DNSChange:
                 DNSZone(
                     parse_text(zone),
                     "" if gateway == "" else _address(gateway),
-                    {parse_text(name): _values(found) for name, found in records.items()},
+                    frozendict({parse_text(name): _values(found) for name, found in records.items()}),
                 )
                 for zone, gateway, records in data["zones"]
             ),

@@ -60,4 +60,4 @@ def with_removed_node(cluster: Cluster, node: Node, now: int) -> Cluster:
         remembered[node.id] = now + _MARGIN
     else:
         remembered[node.id] = max(node.certificate_expires_at, now) + _MARGIN
-    return replace(cluster, removed_nodes=remembered)
+    return replace(cluster, removed_nodes=frozendict(remembered))

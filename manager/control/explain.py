@@ -113,7 +113,7 @@ def dry_run(scratch: Scratch, service_id: str, spec: ServiceSpec, ids: IdSource)
     tx = scratch.tx
     begin = tx.mark
     # No task gets healthy in the copy, so an ordered service would place only its first slot.
-    services.create_service(tx, service_id, replace(spec, labels={**spec.labels, ORDERED: "false"}), scratch.now)
+    services.create_service(tx, service_id, replace(spec, labels=spec.labels | {ORDERED: "false"}), scratch.now)
     check_backup_targets(tx, spec, None)
     runner = ControllerRunner(new_controllers(ids, scratch.suspects.__contains__))
     wake_up = runner.run_turn(tx, tx.events_since(begin), scratch.now)

@@ -70,7 +70,9 @@ def converter(hint: Any) -> Converter:
     if origin is tuple and parameters[1:] == (...,):
         return _sequence(tuple, converter(parameters[0]))
     if origin in (dict, Mapping) and parameters[0] is str:
-        return _mapping(converter(parameters[1]))
+        return _mapping(dict, converter(parameters[1]))
+    if origin is frozendict and parameters[0] is str:
+        return _mapping(frozendict, converter(parameters[1]))
     alternatives = _alternatives(hint)
     if all(get_origin(each) is type for each in alternatives):
         return _class([kind for each in alternatives for kind in _alternatives(get_args(each)[0])])
@@ -143,14 +145,14 @@ def _sequence(kind: Callable[[Any], Any], item: Converter) -> Converter:
     return Converter(write, lambda message: kind(map(item.read, _field(message, "items").values)))
 
 
-def _mapping(item: Converter) -> Converter:
+def _mapping(kind: Callable[[Any], Any], item: Converter) -> Converter:
     def write(values: Mapping[str, Any], message: CallValue) -> None:
         message.fields.SetInParent()
         for key, value in values.items():
             item.write(value, message.fields.values[key])
 
-    def read(message: CallValue) -> dict[str, Any]:
-        return {key: item.read(value) for key, value in _field(message, "fields").values.items()}
+    def read(message: CallValue) -> Any:
+        return kind({key: item.read(value) for key, value in _field(message, "fields").values.items()})
 
     return Converter(write, read)
 

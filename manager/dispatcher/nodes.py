@@ -151,7 +151,7 @@ def _with_former_labels(tx: Transaction, node: Node, hostname: str) -> Node:
     if cluster is None or former is None:
         return node
     tx.update(replace(cluster, former_nodes=tuple(spec for spec in cluster.former_nodes if spec is not former)))
-    return replace(node, spec=replace(node.spec, labels={**former.labels, **node.spec.labels}))
+    return replace(node, spec=replace(node.spec, labels=former.labels | node.spec.labels))
 
 
 def is_registered(node: Node | None, description: NodeDescription, addr: str) -> bool:

@@ -49,7 +49,7 @@ def _with_new_own_labels(view: View, proposal: Proposal) -> Iterator[LabelChange
     for command in proposal.volume_commands:
         if command.action is VolumeAction.UPDATE and (volume := _volume_of(view, command)):
             kept = {key: value for key, value in volume.spec.labels.items() if key not in command.removed_labels}
-            spec = replace(volume.spec, labels={**kept, **command.labels})
+            spec = replace(volume.spec, labels=frozendict({**kept, **command.labels}))
             yield LabelChange(volume, replace(volume, spec=spec).labels)
 
 
@@ -70,7 +70,7 @@ def _with_new_mount_labels(view: View, proposal: Proposal) -> Iterator[LabelChan
         labels: dict[str, str] = {}
         for user in sorted(by_service, reverse=True):  # the first service's labels take precedence
             labels.update(by_service[user])
-        yield LabelChange(volume, replace(volume, mount_labels=labels).labels)
+        yield LabelChange(volume, replace(volume, mount_labels=frozendict(labels)).labels)
 
 
 def weaker_settings(view: View, proposal: Proposal) -> Iterator[Hazard]:

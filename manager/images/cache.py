@@ -57,7 +57,9 @@ def grant_access(tx: Transaction, image_id: str, origin: str, registry_auth: str
         return
     proofs = list(dict.fromkeys((_proof(image, registry_auth), *_proofs(image))))
     access = " ".join(proofs[:MAX_CREDENTIALS]) if registry_auth and PUBLIC not in proofs else PUBLIC
-    tx.update(replace(image, spec=replace(image.spec, labels={ORIGIN: origin, ACCESS: access}), pushed_at=now))
+    tx.update(
+        replace(image, spec=replace(image.spec, labels=frozendict({ORIGIN: origin, ACCESS: access})), pushed_at=now)
+    )
 
 
 def _proofs(image: Image) -> list[str]:

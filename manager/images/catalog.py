@@ -115,7 +115,7 @@ def tag_image(tx: Transaction, image_id: str, tag: str, labels: Mapping[str, str
     tags = tuple(sorted({*image.tags, tag} - {""}))
     if len(tags) > MAX_TAGS:
         raise ResourceExhausted(f"an image can have at most {MAX_TAGS} tags: use one of its tags, or none")
-    tx.update(replace(image, spec=replace(image.spec, labels=dict(labels)), tags=tags, pushed_at=now))
+    tx.update(replace(image, spec=replace(image.spec, labels=frozendict(labels)), tags=tags, pushed_at=now))
 
 
 def remove_image(tx: Transaction, ref: str) -> None:

@@ -59,7 +59,7 @@ async def read_image(name: str, digest: str, read: Read) -> ImageSpec:
     runnable = [platform for platform in dict.fromkeys(platforms) if platform != _ATTESTATION]
     if not runnable:
         raise InvalidArgument(f"index {digest} has only attestations, and no image")
-    return ImageSpec(name, {}, digest, _distinct(blobs), () if Platform() in runnable else tuple(runnable))
+    return ImageSpec(name, frozendict(), digest, _distinct(blobs), () if Platform() in runnable else tuple(runnable))
 
 
 async def _read_manifest(digest: str, read: Read) -> tuple[Blob, dict[str, Any]]:

@@ -42,7 +42,7 @@ def decline(tx: Transaction, cluster: Cluster) -> None:
     """Replace the nodes' declining labels with the cluster's setting, which outlasts these nodes."""
     for node in declining_nodes(tx):
         labels = {key: value for key, value in node.spec.labels.items() if key != DECLINING_LABEL}
-        tx.change(node, spec=replace(node.spec, labels=labels))
+        tx.change(node, spec=replace(node.spec, labels=frozendict(labels)))
     tx.update(with_choice(tx, cluster, encrypts=False))
 
 
@@ -62,7 +62,7 @@ def _switch(tx: Transaction, cluster: Cluster) -> None:
         tx.update(replace(cluster, conversion=Conversion(error=found)))
         return
     for network in list(filter(is_convertible, tx.networks())):
-        spec = replace(network.spec, options={**network.spec.options, ENCRYPTED: "true"})
+        spec = replace(network.spec, options=network.spec.options | {ENCRYPTED: "true"})
         tx.update(replace(network, spec=spec, is_converted=True))
     encrypting = replace(cluster.spec, encrypt_networks=True)
     tx.update(replace(cluster, spec=encrypting, conversion=Conversion(ConversionStage.SWITCHING)))

@@ -119,7 +119,7 @@ def _needs_backup(view: View, name: str, new_labels: Mapping[str, str]) -> bool:
     volume = view.named(Volume, name)
     if volume is None:  # data without a home cannot be backed up, and the request says so
         return bool(settings_of(new_labels).backup_on_migration and present(view, name))
-    settings = settings_of(replace(volume, mount_labels={**volume.mount_labels, **new_labels}).labels)
+    settings = settings_of(replace(volume, mount_labels=volume.mount_labels | dict(new_labels)).labels)
     if not volume.has_data or volume.removed:
         return False
     if settings.backup_on_migration is not None:
@@ -184,7 +184,7 @@ def _apply_new_plan(tx: Transaction, volume: Volume, labels: Mapping[str, str], 
     new = {key: value for key, value in labels.items() if key in _PLAN_LABELS}
     if not is_used:
         new.pop(BACKUP_BEFORE, None)  # no task could run the command
-    planned = replace(volume, mount_labels=kept | new)
+    planned = replace(volume, mount_labels=frozendict(kept | new))
     if settings_of(planned.labels).backup is not None:
         tx.update(runs.with_plan(planned, now))
 

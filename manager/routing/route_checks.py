@@ -37,7 +37,7 @@ def with_route_ports(spec: ServiceSpec, former: ServiceSpec | None = None) -> Se
     labels = with_routes(spec.labels, (), [port.target_port for port in ports if port.protocol is Protocol.TCP])
     stored = route_fields(former.labels) if former is not None else {}
     routes_of(labels, {name for name, fields in route_fields(labels).items() if fields == stored.get(name)})
-    return replace(spec, labels=labels)
+    return replace(spec, labels=frozendict(labels))
 
 
 def check_routes(view: View, changes: Sequence[SpecChange], now: int, with_stack: bool = False) -> None:

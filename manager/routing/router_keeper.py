@@ -49,7 +49,7 @@ STOP_GRACE_PERIOD = 30 * SECOND
 REBALANCE_INTERVAL = 60 * SECOND
 MAKING_IMAGE = "the leader is making the router's image"
 _CLUSTER = "the cluster"
-_ROTATED_LOG = LogDriver("json-file", {"max-size": "20m", "max-file": "5"})
+_ROTATED_LOG = LogDriver("json-file", frozendict({"max-size": "20m", "max-file": "5"}))
 """An engine's default log has no limit, so an access log would fill the disk."""
 
 

@@ -244,12 +244,12 @@ class RouterTable:
                 routes=found.routes_for_servers(),
                 servers=tuple(found.servers[task_id] for task_id in sorted(found.servers)),
                 canary_share=share_of(service),
-                passwords=valid_passwords(view, found.routes),
+                passwords=frozendict(valid_passwords(view, found.routes)),
                 fallback=as_message(self._fallbacks.get(service_id)),
                 maintenance=maintenance_of(view, service),
                 ends_streams=settings_of(service.spec).updates.end_streams,
                 avoids_outliers=settings_of(service.spec).avoids_outliers,
-                pages=valid_pages(view, found.routes),
+                pages=frozendict(valid_pages(view, found.routes)),
                 stopped_task_id="" if stopped is None else stopped.id,
             )
         if routed != self._services.get(service_id):

@@ -47,7 +47,7 @@ class ServiceServers:
         if task is not None and self._selects(view, task, service) and (address := route_address(view, task)):
             has_share = task.is_on_trial and not is_switching(service)
             differences = self._differences_of(view, task, service)
-            self.servers[task_id] = RouteServer(task_id, address, has_share, differences.ports)
+            self.servers[task_id] = RouteServer(task_id, address, has_share, frozendict(differences.ports))
             self._other_strip[task_id] = differences.other_strip
         return self.servers.get(task_id) != old or self._other_strip.get(task_id) != old_strip
 

@@ -3,7 +3,6 @@
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from types import MappingProxyType
 from typing import NamedTuple
 
 from core.clock import SECOND
@@ -45,7 +44,7 @@ class ServiceTraffic(NamedTuple):
     canary: RouteCounts = RouteCounts()
     refusing: frozenset[str] = frozenset()
     """The ids of the tasks that refuse a router's connections now."""
-    logs: Mapping[str, RequestLog] = MappingProxyType({})
+    logs: Mapping[str, RequestLog] = frozendict()
     """By the keys of the service's routes."""
     holds: Sequence[HoldReport] = ()
     """The latest ones."""

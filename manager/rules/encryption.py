@@ -33,7 +33,7 @@ def with_default_encryption(view: View, spec: NetworkSpec) -> NetworkSpec:
     """Return the spec of a new network, with the option `encrypted` if this is the cluster's default."""
     if view.cluster is None or not view.cluster.spec.encrypt_networks or ENCRYPTED in spec.options:
         return spec
-    return replace(spec, options={**spec.options, ENCRYPTED: "true"})
+    return replace(spec, options=spec.options | {ENCRYPTED: "true"})
 
 
 def is_encrypted_ingress(item: StoreObject) -> bool:

@@ -43,7 +43,7 @@ def confined(view: View, task: Task) -> Task:
     resources = replace(spec.resources or ResourceRequirements(), limits=limits_of(team.spec, spec))
     # A container inherits its image's labels, and these lists would let the node use or delete other volumes.
     labels = {**own.labels, UNNAMED_VOLUMES: "", SUBPATH_VOLUMES: "", TEAM: team.spec.name}
-    container = replace(own, cap_drop=(*own.cap_drop, "CAP_NET_RAW"), labels=labels)
+    container = replace(own, cap_drop=(*own.cap_drop, "CAP_NET_RAW"), labels=frozendict(labels))
     spec = replace(spec, container=container, resources=resources)
     return replace(task, spec=spec, log_limit=team.spec.limits.log_bytes or task.log_limit)
 

@@ -223,9 +223,9 @@ def _make_passive(tx: Transaction) -> None:
     for volume in tx.all(Volume):
         labels = {**volume.spec.labels, BACKUP: "off", STANDBY: "off"}
         tx.delete(Volume, volume.id)
-        tx.create(replace(volume, id=new_id(), spec=replace(volume.spec, labels=labels)))
+        tx.create(replace(volume, id=new_id(), spec=replace(volume.spec, labels=frozendict(labels))))
     cluster = _cluster(tx)
-    spec = replace(cluster.spec, backup="", backup_check=0, labels={**cluster.spec.labels, TRIAL: "true"})
+    spec = replace(cluster.spec, backup="", backup_check=0, labels=cluster.spec.labels | {TRIAL: "true"})
     tx.update(replace(cluster, spec=spec))
 
 

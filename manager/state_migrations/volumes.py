@@ -55,6 +55,6 @@ def _keep_prefer_for_readers(tx: Transaction, service: Service, slot: int) -> No
             continue
         readers = (task for task, mounted in tasks_using(tx, name) if mounted.is_read_only and is_live(task))
         if any(task.slot and task.node_id not in ("", volume.node_id) for task in readers):
-            volume = replace(volume, spec=VolumeSpec(name, {**volume.spec.labels, PLACEMENT: Policy.PREFER.value}))
+            volume = replace(volume, spec=VolumeSpec(name, volume.spec.labels | {PLACEMENT: Policy.PREFER.value}))
             store = tx.create if binding.volume is None else tx.update
             store(volume)

@@ -273,7 +273,7 @@ def _task_spec(spec: TaskSpec) -> TaskSpec:
 
 
 def _network(reference: NetworkReference) -> NetworkReference:
-    return replace(reference, driver_options=dict.fromkeys(reference.driver_options, HIDDEN))
+    return replace(reference, driver_options=frozendict.fromkeys(reference.driver_options, HIDDEN))
 
 
 def _health_check(check: HealthCheck | None) -> HealthCheck | None:
@@ -299,17 +299,17 @@ def _mount(mount: Mount) -> Mount:
     if (old := mount.volume) is None:
         return mount
     options = dict.fromkeys(old.driver_options, HIDDEN)
-    return replace(mount, volume=replace(old, labels=_labels(old.labels), driver_options=options))
+    return replace(mount, volume=replace(old, labels=_labels(old.labels), driver_options=frozendict(options)))
 
 
 def _log_driver(driver: LogDriver | None) -> LogDriver | None:
     if driver is None:
         return None
-    return LogDriver(driver.name, dict.fromkeys(driver.options, HIDDEN))
+    return LogDriver(driver.name, frozendict.fromkeys(driver.options, HIDDEN))
 
 
-def _labels(labels: Mapping[str, str]) -> Mapping[str, str]:
-    return {name: HIDDEN if is_confidential_label(name, value) else value for name, value in labels.items()}
+def _labels(labels: Mapping[str, str]) -> frozendict[str, str]:
+    return frozendict({name: HIDDEN if is_confidential_label(name, value) else value for name, value in labels.items()})
 
 
 def _variables(variables: tuple[str, ...]) -> tuple[str, ...]:

@@ -33,9 +33,9 @@ def change(
     environment = tx.named(Environment, stack)
     if environment is None:
         with within_quota(tx, stack):
-            tx.create(Environment(new_id, stack=stack, variables=after))
+            tx.create(Environment(new_id, stack=stack, variables=frozendict(after)))
     elif after:
-        tx.change(environment, variables=after)
+        tx.change(environment, variables=frozendict(after))
     else:
         tx.delete(Environment, environment.id)
 

@@ -164,7 +164,7 @@ def undo_trial(tx: Transaction, service: Service, failure: UpdateFailure, now: i
     if conflict := route_conflict(tx, old, service.spec):
         others = {key: value for key, value in old.labels.items() if not key.startswith(PREFIX)}
         routes = {key: value for key, value in service.spec.labels.items() if key.startswith(PREFIX)}
-        old = replace(old, labels=others | routes)
+        old = replace(old, labels=frozendict(others | routes))
         failure = with_note(failure, f"the routes were kept, because {conflict}")
     stop_new_tasks(tx, service)
     roll_back(tx, replace(service, previous_spec=old), failure, now)

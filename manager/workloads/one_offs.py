@@ -62,7 +62,7 @@ def one_off_spec(view: View, spec: ServiceSpec, suffix: str, size: Sequence[int]
     ending = f"_run-{suffix}" if is_stacks_name else f"-run-{suffix}"  # the job must stay in the team
     return ServiceSpec(
         name=spec.name[: MAX_SERVICE_NAME - len(ending)] + ending,
-        labels=labels,
+        labels=frozendict(labels),
         task=task,
         mode=ServiceMode.REPLICATED_JOB,
         endpoint=EndpointSpec(mode=EndpointMode.DNSRR),

@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from types import MappingProxyType
 from typing import Protocol
 
 from core.model import DNSConfig, NetworkAck, NetworkUpdate, Subnet, Task
@@ -116,7 +115,7 @@ class NoNetworks:
     encryption_problem = ""
     host_subnets: tuple[str, ...] = ()
     host_routes: tuple[str, ...] = ()
-    far_nodes: Mapping[str, int] = MappingProxyType({})
+    far_nodes: Mapping[str, int] = frozendict()
 
     async def apply(self, update: NetworkUpdate) -> NetworkAck:
         return NetworkAck(version=update.version)

@@ -195,7 +195,9 @@ def ingress_network(
             tasks = {peer.task_id: address for peer in peers for address in peer.addresses if ":" not in address}
             nodes = {peer.node_id: peer.node_addr for peer in peers if not peer.addresses}
             device = sending_device_name(network)
-            return IngressNetwork(bridge_name(network.id), device, tasks, nodes, unusable, distant)
+            return IngressNetwork(
+                bridge_name(network.id), device, frozendict(tasks), frozendict(nodes), unusable, distant
+            )
     return None
 
 

@@ -1,7 +1,6 @@
 """The networks of a host whose kernel cannot connect containers on different nodes."""
 
 from collections.abc import Mapping
-from types import MappingProxyType
 
 from core.linux.host_changes import HostChanges, Part
 from core.model import NetworkAck, NetworkError, NetworkUpdate, Task
@@ -19,7 +18,7 @@ class UnsupportedNetworks:
     known: tuple[KnownNetwork, ...] = ()
     host_subnets: tuple[str, ...] = ()
     host_routes: tuple[str, ...] = ()
-    far_nodes: Mapping[str, int] = MappingProxyType({})
+    far_nodes: Mapping[str, int] = frozendict()
     errors: tuple[str, ...] = ()
     encryption_problem = ""
     data_path = None

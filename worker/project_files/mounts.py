@@ -75,7 +75,7 @@ class ProjectFiles:
                     labels[VOLUME_LABEL + mount.source] = ""
                     if SUBPATH_VOLUMES in labels:
                         labels[SUBPATH_VOLUMES] += f"{mount.source},"
-        container = replace(container, mounts=tuple(mounts), labels=labels)
+        container = replace(container, mounts=tuple(mounts), labels=frozendict(labels))
         for name, options in partly_mounted.items():
             container = _with_covered_volume(container, name, options)
         return replace(task, spec=replace(task.spec, container=container))

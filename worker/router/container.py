@@ -37,7 +37,7 @@ def with_haproxy(task: Task, task_folder: Path) -> Task:
         ),
         read_only=True,
         health_check=HealthCheck(test=("NONE",)),
-        sysctls=_SYSCTLS,
+        sysctls=frozendict(_SYSCTLS),
         cap_drop=("ALL",),
         privileges=Privileges(no_new_privileges=True),
         run_options=RunOptions(cpu_shares=_CPU_SHARES),

@@ -219,7 +219,9 @@ class Backups:
         restored = (BackupSnapshot(id_file.read_text(), at, size),) if id_file.exists() else ()
         partners_file = folder / _PARTNERS_FILE
         partners = json.loads(partners_file.read_text()) if partners_file.exists() else {}
-        return VolumeJobStatus(copied=size, total=size, data_at=at, snapshots=restored, partner_snapshots=partners)
+        return VolumeJobStatus(
+            copied=size, total=size, data_at=at, snapshots=restored, partner_snapshots=frozendict(partners)
+        )
 
     async def _fill(self, job: VolumeJob, report: Report) -> Path:
         await self._storage.delete_copy(job.name, INCOMING)
@@ -276,7 +278,7 @@ class Backups:
         partners = await self._partner_snapshots(job, snapshot)
 
         def with_partners(status: VolumeJobStatus) -> None:
-            report(replace(status, partner_snapshots=partners))
+            report(replace(status, partner_snapshots=frozendict(partners)))
 
         with_partners(VolumeJobStatus(total=snapshot.size))
         restored = folder / "restored"

@@ -42,7 +42,7 @@ class ImageCalls(ControlBase):
 
         def finish(tx: Transaction) -> None:
             if (image := tx.get(Image, image_id)) is not None:
-                policy.check_object(tx, replace(image.spec, labels=labels))
+                policy.check_object(tx, replace(image.spec, labels=frozendict(labels)))
             catalog.tag_image(tx, image_id, tag, labels, now)
 
         await self._replicator.update(finish)

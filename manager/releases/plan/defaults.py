@@ -40,7 +40,7 @@ def _with_order(spec: ServiceSpec, stated: StatedUpdate, is_exclusive: bool) -> 
             spec = replace(spec, rollback=_starting_first(spec.rollback or UpdateConfig()))
     # Without a named port, only its running tasks can show that it is a server.
     if ports or (ports is not None and stated.has_dependents):
-        spec = replace(spec, labels={**_labels_of_server(spec, stated), **spec.labels})
+        spec = replace(spec, labels=frozendict({**_labels_of_server(spec, stated), **spec.labels}))
     return spec
 
 

@@ -51,7 +51,7 @@ def with_announcements(view: View, release: Release, result: ReleaseResult) -> R
     current = {name: service.spec for name, service in services_of(view, release.stack).items()}
     gaps = gaps_between(_exposures(view, current), _exposures(view, wanted))
     gaps += _doubtful_ports(view, release.stack, wanted)
-    return replace(result, outages=outages, repeated_outages=repeated, gaps=tuple(gaps))
+    return replace(result, outages=frozendict(outages), repeated_outages=frozendict(repeated), gaps=tuple(gaps))
 
 
 def _doubtful_ports(view: View, stack: str, wanted: Mapping[str, ServiceSpec]) -> Iterator[str]:

@@ -217,5 +217,5 @@ def _with_task_limits(run: DryRun, plans: Plans, at_once: bool = False) -> Plans
                     copies = present[node_id]  # an added replica waits until the old tasks have ended
                 if node_id in limits:
                     limits[node_id] = max(limits[node_id], copies)
-            found[change] = replace(plan, task_limits=limits)
+            found[change] = replace(plan, task_limits=frozendict(limits))
     return found

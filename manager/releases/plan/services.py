@@ -62,7 +62,7 @@ def _without_switch(plan: UpdatePlan) -> UpdatePlan:
 
 def _of_sidecar(change: GroupChange, plan: UpdatePlan) -> UpdatePlan:
     why = f"it is a sidecar of {change.name}" if plan.method else ""
-    return replace(plan, why=why, key="", unplaceable="", may_lack_memory=False, task_limits={})
+    return replace(plan, why=why, key="", unplaceable="", may_lack_memory=False, task_limits=frozendict())
 
 
 def why_unplaceable(change: GroupChange) -> str:

@@ -68,7 +68,7 @@ def give_room(tx: Transaction, release: Release, now: int) -> None:
 
 def _in_batches(member: ReleasedService) -> ReleasedService:
     limits = member.plan.task_limits if member.plan else {}
-    return replace(member, plan=replace(IN_BATCHES, task_limits=limits))
+    return replace(member, plan=replace(IN_BATCHES, task_limits=frozendict(limits)))
 
 
 def _holds_room(view: View, service: Service) -> bool:

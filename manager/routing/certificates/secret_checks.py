@@ -1,7 +1,6 @@
 """Refuses changes of routes and secrets that would leave a host without a valid own certificate."""
 
 from collections.abc import Iterable, Mapping
-from types import MappingProxyType
 
 from core.errors import InvalidArgument
 from core.model import Secret, Service
@@ -13,7 +12,7 @@ from manager.routing.certificates.own import Bundle, Mismatch, check_chain, chec
 from manager.routing.passwords import password_lines, protected_by
 from manager.state.store import View, lookup
 
-_NO_FILES: Mapping[str, bytes] = MappingProxyType({})
+_NO_FILES: Mapping[str, bytes] = frozendict()
 
 
 def bundle_of(view: View, tls: str, files: Mapping[str, bytes] = _NO_FILES) -> Bundle:

@@ -175,7 +175,7 @@ def without_client_secret(gateway: Gateway) -> Gateway:
 
 
 def without_values(environment: Environment) -> Environment:
-    return changed(environment, variables=dict.fromkeys(environment.variables, ""))
+    return changed(environment, variables=frozendict.fromkeys(environment.variables, ""))
 
 
 _ALL: tuple[StoredKind[Any], ...] = (

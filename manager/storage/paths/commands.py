@@ -42,7 +42,7 @@ def adopt(tx: Transaction, new_id: str, spec: HostPathSpec) -> None:
             hostname=hostname_of(node),
             is_home=True,
             is_creating=spec.creates,
-            targets=before.targets if before is not None else {},
+            targets=before.targets if before is not None else frozendict(),
         )
     )
 

@@ -40,7 +40,7 @@ def decide(view: View, path: HostPath, uses: Sequence[Use]) -> HostPath:
     elif holds_data(path.spec.name):
         path = _find_data(view, path, uses, states)
     targets = {use.service.spec.name: use.target for use in uses if use.writes}
-    return replace(path, targets=targets or path.targets)
+    return replace(path, targets=frozendict(targets or path.targets))
 
 
 def _writers(uses: Sequence[Use]) -> list[Use]:

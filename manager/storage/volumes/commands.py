@@ -114,7 +114,7 @@ def _update(tx: Transaction, request: _Request) -> None:
     volume = _stored(tx, command.name)
     check_labels(command.labels)
     kept = {key: value for key, value in volume.spec.labels.items() if key not in command.removed_labels}
-    spec = replace(volume.spec, labels={**kept, **command.labels})
+    spec = replace(volume.spec, labels=frozendict({**kept, **command.labels}))
     if sum(len(key) + len(value) for key, value in spec.labels.items()) > _MAX_LABELS:
         raise InvalidArgument(f"the labels of a volume may have at most {_MAX_LABELS} characters in all")
     given = settings_of(command.labels)

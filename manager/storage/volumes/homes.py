@@ -83,7 +83,7 @@ def mount_labels(view: View, name: str) -> dict[str, str] | None:
 
 def new_volume(view: View, volume_id: str, name: str) -> Volume:
     """Return a volume without a home."""
-    return Volume(volume_id, spec=VolumeSpec(name), mount_labels=mount_labels(view, name) or {})
+    return Volume(volume_id, spec=VolumeSpec(name), mount_labels=frozendict(mount_labels(view, name) or {}))
 
 
 def adopted(view: View, volume_id: str, service: Service, slot: int, name: str, found: Found, now: int) -> Volume:

@@ -164,7 +164,7 @@ class VolumeKeeper:
                 if volume is None or labels is None or labels == volume.mount_labels:
                     continue
                 if not _release_waits_for(tx, volume):
-                    tx.update(replace(volume, mount_labels=labels))
+                    tx.update(replace(volume, mount_labels=frozendict(labels)))
         self._tasks.extend(task.id for task in tx.tasks_of_service(service_id) if is_live(task))
 
     def _check_task(self, tx: Transaction, task_id: str, now: int) -> None:

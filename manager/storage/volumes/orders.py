@@ -118,7 +118,7 @@ def _check_job(view: View, volume: Volume) -> VolumeJob:
     job = replace(job, data_at=check.data_at, tag=_own_tag(volume))
     job = _with_repository(view, job, volume.backup.place, volume.spec.name)
     if check.home_id in check.tried and volume.snapshots:  # the node may not read the backup
-        return replace(job, labels={}, credentials=b"", snapshot=volume.newest_snapshot.id)
+        return replace(job, labels=frozendict(), credentials=b"", snapshot=volume.newest_snapshot.id)
     return job
 
 
@@ -135,7 +135,7 @@ def _backup_job(view: View, volume: Volume) -> VolumeJob:
         keeps_all=volume.backup.follows_restore and not volume.backup.failures,  # a retry may need to make room
     )
     if BACKUP_BEFORE in job.labels and _is_at_rest(view, volume.spec.name):  # no task could run the command
-        job = replace(job, labels={key: value for key, value in job.labels.items() if key != BACKUP_BEFORE})
+        job = replace(job, labels=frozendict({key: value for key, value in job.labels.items() if key != BACKUP_BEFORE}))
     return _with_repository(view, job, volume.backup.place, volume.spec.name)
 
 
@@ -148,7 +148,9 @@ def _is_at_rest(view: View, name: str) -> bool:
 def _job(view: View, run_id: str, volume: Volume, kind: VolumeJobKind) -> VolumeJob:
     labels, team = dict(own_labels(volume.labels)), team_of(view, volume.spec.name)
     labels |= {TEAM: team.spec.name} if team else {}
-    return VolumeJob(job_id(run_id, volume, kind), kind, volume.id, volume.spec.name, volume.generation, labels=labels)
+    return VolumeJob(
+        job_id(run_id, volume, kind), kind, volume.id, volume.spec.name, volume.generation, labels=frozendict(labels)
+    )
 
 
 def _copy_jobs(view: View, volume: Volume, run_id: str, to_node: str, kind: VolumeJobKind) -> Iterator[_Job]:

@@ -406,7 +406,7 @@ def _of_mount(view: View, service: Service, mounted: Mounted) -> Iterator[str]:
 
 def _effective_labels(mounted: Mounted, volume: Volume | None) -> Mapping[str, str]:
     """Return the mount's labels, with the cluster's plan, and overridden by those of `volume update`."""
-    return mounted.labels if volume is None else replace(volume, mount_labels=mounted.labels).labels
+    return mounted.labels if volume is None else replace(volume, mount_labels=frozendict(mounted.labels)).labels
 
 
 def _is_bound(view: View, service: Service, mounted: Mounted) -> bool:

@@ -37,7 +37,9 @@ def give_homes(tx: Transaction, service: Service, ids: IdSource) -> None:
     for data in sorted(reported, key=lambda data: not _is_on_last_node(tx, data)):
         name = name_of(data.volume)
         if tx.named(Volume, name) is None and _needs_home(tx, service, data) and not _is_outdated(tx, data):
-            volume = Volume(ids(), spec=VolumeSpec(name), mount_labels=unnamed_labels(service), has_data=True)
+            volume = Volume(
+                ids(), spec=VolumeSpec(name), mount_labels=frozendict(unnamed_labels(service)), has_data=True
+            )
             volume = replace(volume, node_id=data.node.id, hostname=hostname_of(data.node))
             tx.create(replace(volume, service_name=service.spec.name, slot=data.volume.slot))
 

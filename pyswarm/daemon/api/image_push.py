@@ -44,7 +44,7 @@ async def push(node: NodeApi, name: str, tag: str, digest: str, labels: Mapping[
     known = view.named(Image, cluster_reference(name, digest))
     is_stored = known is not None and bool(holders.copies_of(view, known))
     spec = known.spec if known is not None and is_stored else await _collect(node, view, name, digest)
-    added = await cluster.add_image(replace(spec, labels=labels), node.status().node_id)
+    added = await cluster.add_image(replace(spec, labels=frozendict(labels)), node.status().node_id)
     try:
         await _wait_for_copies(node, added.id, holders.copy_time(spec) / SECOND)
     except Unavailable as error:

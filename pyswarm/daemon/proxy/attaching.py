@@ -167,7 +167,7 @@ def _reference(network: Network, endpoint: Json, hostname: str) -> NetworkRefere
     if endpoint.get("MacAddress"):
         raise InvalidArgument("the managers choose the MAC address in a network of the cluster: omit it")
     aliases = dict.fromkeys((*(endpoint.get("Aliases") or ()), *([hostname] if hostname else ())))
-    return NetworkReference(network.id, tuple(aliases), endpoint.get("DriverOpts") or {})
+    return NetworkReference(network.id, tuple(aliases), frozendict(endpoint.get("DriverOpts") or {}))
 
 
 def _requested(network: Network, endpoint: Json) -> Iterator[NetworkAddress]:

@@ -86,15 +86,15 @@ class Fields:
         name = self.name(key)
         return tuple(_texts(item, f"{name}[{position}]") for position, item in enumerate(self.items(key)))
 
-    def labels(self, key: str) -> dict[str, str]:
+    def labels(self, key: str) -> frozendict[str, str]:
         """Return an object of strings. The case of its keys is kept."""
         value = self._take(key)
         name = self.name(key)
         if value is None:
-            return {}
+            return frozendict()
         if not isinstance(value, dict):
             raise InvalidArgument(f"{name} must be a JSON object")
-        return {_text(label, name): _text(item, f"{name}.{label}") for label, item in value.items()}
+        return frozendict({_text(label, name): _text(item, f"{name}.{label}") for label, item in value.items()})
 
     def choice[E: IntEnum](self, key: str, choices: Mapping[str, E], default: E) -> E:
         """Return the choice that the request names. Return `default` if the value is absent or empty."""

@@ -76,7 +76,7 @@ def _read_volume(fields: Fields | None) -> VolumeOptions | None:
         no_copy=fields.flag("NoCopy"),
         labels=fields.labels("Labels"),
         driver=driver.text("Name") if driver else "",
-        driver_options=driver.labels("Options") if driver else {},
+        driver_options=driver.labels("Options") if driver else frozendict(),
         subpath=fields.text("Subpath"),
     )
 

@@ -44,7 +44,7 @@ def read_network_spec(body: object) -> NetworkSpec:
         ingress=fields.flag("Ingress"),
         ipv6=fields.flag("EnableIPv6"),
         ipam_driver="" if ipam is None else ipam.text("Driver") or _IPAM,
-        ipam_options={} if ipam is None else ipam.labels("Options"),
+        ipam_options=frozendict() if ipam is None else ipam.labels("Options"),
         subnets=() if ipam is None else tuple(_read_subnet(subnet) for subnet in ipam.children("Config")),
     )
 

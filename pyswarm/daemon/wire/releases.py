@@ -50,7 +50,9 @@ def read_rollback(fields: Fields, stack: str, by: str) -> ReleaseRequest:
         is_rollback=True,
         rollback_to=fields.integer("To"),
         run_jobs=fields.flag("RunJobs"),
-        credentials={name: checked_credentials(text) for name, text in fields.labels("RegistryAuth").items()},
+        credentials=frozendict(
+            {name: checked_credentials(text) for name, text in fields.labels("RegistryAuth").items()}
+        ),
     )
 
 

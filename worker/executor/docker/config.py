@@ -109,7 +109,7 @@ def limited_log_config(own: Mapping[str, Any], default: Mapping[str, Any], limit
     """Return a container's LogConfig with the cluster's limit. `default` is the engine's, and `own` may be empty."""
     name = own.get("Type") or default["Type"]
     inherited = default.get("Config") if name == default["Type"] else None
-    driver = with_limit(LogDriver(name, {**(inherited or {}), **own.get("Config", {})}), limit)
+    driver = with_limit(LogDriver(name, frozendict({**(inherited or {}), **own.get("Config", {})})), limit)
     return {"Type": driver.name, "Config": dict(driver.options)}
 
 

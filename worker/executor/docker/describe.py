@@ -38,7 +38,7 @@ def description(
         platform=Platform(architecture=info["Architecture"], os=info["OSType"]),
         resources=Resources(nano_cpus=info["NCPU"] * 10**9, memory_bytes=info["MemTotal"], generic=generic),
         engine_version=info["ServerVersion"],
-        engine_labels=labels,
+        engine_labels=frozendict(labels),
         plugins=tuple(sorted(plugins, key=lambda plugin: (plugin.type, plugin.name))),
         engine_features=tuple(sorted(_features(info, has_gpu_program))),
     )

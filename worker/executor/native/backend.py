@@ -83,6 +83,6 @@ def description(generic: tuple[GenericResource, ...]) -> NodeDescription:
         platform=Platform(architecture=host.machine, os=host.sysname.lower()),
         resources=Resources(nano_cpus=nano_cpus, memory_bytes=psutil.virtual_memory().total, generic=generic),
         engine_version=NATIVE,
-        engine_labels={EXECUTOR_LABEL: NATIVE},
+        engine_labels=frozendict({EXECUTOR_LABEL: NATIVE}),
         plugins=(*(Plugin("Log", name) for name in sorted(NATIVE_LOG_OPTIONS)), Plugin("Volume", "local")),
     )

@@ -34,15 +34,15 @@ def zones(networks: Networks, node_id: str) -> tuple[DNSZone, ...]:
         for stack, records in stacks.items():
             hidden = private.get(stack)
             _add(merged, {name: records[name] for name in records.keys() - hidden} if hidden else records)
-        found.append(DNSZone(network.id, gateway(network), merged | _pointers(network)))
+        found.append(DNSZone(network.id, gateway(network), frozendict(merged | _pointers(network))))
         local = [peer for peer in network.peers.values() if peer.node_id == node_id]
         for stack in {_stack(network, peer) for peer in local} - {""}:
             hidden = private.get(stack, set())
             if shared := {name: value for name, value in stacks[stack].items() if uses[name] > 1 or name in hidden}:
-                found.append(DNSZone(f"{network.id}/stack/{stack}", records=shared))
+                found.append(DNSZone(f"{network.id}/stack/{stack}", records=frozendict(shared)))
         for peer in local:
             if own := _own_records(network, peer, stacks[_stack(network, peer)]):
-                found.append(DNSZone(f"{network.id}/task/{peer.task_id}", records=own))
+                found.append(DNSZone(f"{network.id}/task/{peer.task_id}", records=frozendict(own)))
     return tuple(found)
 
 

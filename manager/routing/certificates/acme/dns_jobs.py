@@ -153,7 +153,7 @@ class DnsJobs:
                     secrets=self._secrets(settings),
                 )
                 task = TaskSpec(container, restart=RestartPolicy(RestartCondition.NONE))
-                spec = ServiceSpec(_job_name(name), labels, task, ServiceMode.REPLICATED_JOB)
+                spec = ServiceSpec(_job_name(name), frozendict(labels), task, ServiceMode.REPLICATED_JOB)
                 try:
                     job = await self._services.create_service(spec, secrets.token_bytes(16))
                 except (InvalidArgument, NotFound) as error:

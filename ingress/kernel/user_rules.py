@@ -6,6 +6,7 @@ port would be open with the PROXY protocol, over IPv6, and for other nodes. All 
 
 import re
 from collections.abc import Collection, Iterator, Sequence
+from itertools import batched
 
 from core.errors import FailedPrecondition
 from core.host_addresses import is_loopback, is_wildcard
@@ -94,8 +95,8 @@ def _jumps(ports: Collection[PublishedPort], version: int) -> Iterator[str]:
             destination = "" if is_wildcard(address) else f"-d {address} "
             numbers.setdefault(f"{destination}-p {protocol.name.lower()}", []).append(number)
     for match, found in numbers.items():
-        for begin in range(0, len(found), _PORTS_PER_RULE):
-            listed = ",".join(map(str, found[begin : begin + _PORTS_PER_RULE]))
+        for batch in batched(found, _PORTS_PER_RULE, strict=False):
+            listed = ",".join(map(str, batch))
             yield f"{match} -m multiport --dports {listed} -j {USER_CHAIN}"
 
 

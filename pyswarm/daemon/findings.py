@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from itertools import batched
 
 from core.errors import Upgrading
 from core.model import Service, Team
@@ -80,10 +81,10 @@ async def _of_services(
     services, found = [service for service, _ in statuses], list[Finding]()
     routing, autoscaling = await routing_of(cluster, services), await autoscaling_of(cluster, services)
     view, now = await cluster.read_state()
-    for start in range(0, len(statuses), _SERVICES_PER_STEP):
+    for batch in batched(statuses, _SERVICES_PER_STEP, strict=False):
         await asyncio.sleep(0)
         routes = RouteCheck(whole or view, routing, now)
-        for service, status in statuses[start : start + _SERVICES_PER_STEP]:
+        for service, status in batch:
             own = completed(service, status.findings, routes, autoscaling, now)
             found += (replace(item, services=(service.spec.name,)) for item in own)
     return found

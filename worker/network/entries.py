@@ -8,6 +8,7 @@ import struct
 import sys
 from collections.abc import Iterable, Sequence
 from ipaddress import ip_address
+from itertools import batched
 
 from core.linux import netlink
 from worker.network.plan import ROUTE_PROTOCOL
@@ -37,8 +38,7 @@ def change_entries(lines: Sequence[str]) -> list[str]:
     """
     remaining = []
     with netlink.open_socket(netlink.ROUTE) as sock:
-        for begin in range(0, len(lines), _BATCH):
-            batch = lines[begin : begin + _BATCH]
+        for batch in batched(lines, _BATCH, strict=False):
             changes = [change for number, line in enumerate(batch) if (change := _change(line, number))]
             if changes:
                 netlink.send(sock, b"".join(changes))

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import asdict, dataclass, fields
 from functools import cache
 from heapq import merge
-from itertools import chain, groupby, takewhile
+from itertools import batched, chain, groupby, takewhile
 from operator import attrgetter
 from typing import Any, cast
 
@@ -171,7 +171,7 @@ class _Ring:
         recent = list(self.recent)
 
         def encoded() -> bytes:
-            newest = (pack(recent[start : start + BLOCK]) for start in range(0, len(recent), BLOCK))
+            newest = map(pack, batched(recent, BLOCK, strict=False))
             for block in chain(blocks, newest):
                 saved.blocks.add(**asdict(block))
             return saved.SerializeToString()

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
-from itertools import islice
+from itertools import batched
 
 from core.errors import InvalidArgument, Unavailable
 from core.model import Service, Task
@@ -39,7 +39,7 @@ class Watches:
         version = self._history.version
         kept = self._history.since(since, _kinds(selectors))
         found: list[Changes] = []
-        while batch := list(islice(kept, _ENTRIES_AT_ONCE)):
+        for batch in batched(kept, _ENTRIES_AT_ONCE, strict=False):
             found += _selected(batch, selectors)
             await asyncio.sleep(0)
         return found, version

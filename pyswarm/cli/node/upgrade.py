@@ -6,6 +6,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from importlib.metadata import version as installed_version
+from itertools import batched
 from pathlib import Path
 
 import click
@@ -247,9 +248,9 @@ def _finish_encryption(client: Client, version: str) -> None:
 
 def _at_the_same_time(step: Callable[[_Target], None], targets: Sequence[_Target]) -> None:
     """Run the step on the targets, in batches. A failure is raised when its batch has ended."""
-    for start in range(0, len(targets), _BATCH):
+    for batch in batched(targets, _BATCH, strict=False):
         with ThreadPoolExecutor(_BATCH) as pool:
-            results = [pool.submit(step, target) for target in targets[start : start + _BATCH]]
+            results = [pool.submit(step, target) for target in batch]
         for result in results:
             result.result()
 

@@ -3,6 +3,7 @@
 import time
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
+from itertools import batched
 
 from core.host_addresses import with_address
 from pyswarm.cli.output.printing import Listing, print_listing
@@ -83,8 +84,7 @@ class Names:
             return
         self._cache.update(zip(wanted, wanted, strict=True))  # the id replaces the name of a removed object
         with suppress(ApiError, KeyError):
-            for start in range(0, len(wanted), _IDS_PER_REQUEST):
-                ids = wanted[start : start + _IDS_PER_REQUEST]
+            for ids in batched(wanted, _IDS_PER_REQUEST, strict=False):
                 found = self._client.get(collection, {"filters": {"id": dict.fromkeys(ids, True)}})
                 self._cache.update((item["ID"], name_of(item)) for item in found)
 

@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from itertools import batched
 from pathlib import PurePosixPath
 from typing import NamedTuple
 from urllib.parse import unquote_to_bytes
@@ -105,8 +106,8 @@ def _differences(wanted: Versions, nodes: Sequence[api.VolumeFiles], ask: Ask) -
     """Yield each key at which a node was given another version, with that version and the present one."""
     given: Mapping[str, Versions] = {node["NodeID"]: node["Versions"] for node in nodes}
     keys = sorted({key for versions in given.values() for key, _ in versions.items() ^ wanted.items()})
-    for start in range(0, len(keys), MAX_KEYS):
-        for node in ask(keys[start : start + MAX_KEYS]):
+    for batch in batched(keys, MAX_KEYS, strict=False):
+        for node in ask(batch):
             for key, present in node["Versions"].items():
                 before = given.get(node["NodeID"], {}).get(key, ABSENT)
                 if before != wanted.get(key, ABSENT):

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Iterator
+from itertools import batched
 
 from aiohttp import web
 
@@ -47,10 +48,10 @@ async def list_routes(request: web.Request) -> web.StreamResponse:
     services = [service for service in view.services() if settings_of(service.spec).routes]
     routing = await routing_of(cluster, services)
     shown: list[api.Route] = []
-    for start in range(0, len(services), _SERVICES_PER_STEP):
+    for batch in batched(services, _SERVICES_PER_STEP, strict=False):
         await asyncio.sleep(0)
         check = RouteCheck(request.get(WHOLE_VIEW, view), routing, now)
-        for service in services[start : start + _SERVICES_PER_STEP]:
+        for service in batch:
             shown += _show_routes(view, service, check, matches)
     return await list_response(request, shown, lambda item: item)
 

@@ -1,8 +1,8 @@
 """A stream with the state of all tasks, for programs that show the cluster. Docker's API does not have it."""
 
 import asyncio
-from collections.abc import Iterable, Sequence
 from contextlib import aclosing
+from itertools import batched
 
 from aiohttp import web
 
@@ -38,7 +38,7 @@ async def watch(request: web.Request) -> web.StreamResponse:
     response = web.StreamResponse(headers=JSON)
     await response.prepare(request)
     try:
-        for some in _batches(tasks):
+        for some in batched(tasks, _BATCH, strict=False):
             await response.write(_line({"Tasks": [show_short_task(task) for task in some]}))
             await asyncio.sleep(0)
         await response.write(_line({"Complete": True}))
@@ -67,10 +67,6 @@ def _show(changes: Changes) -> api.Changes:
         Removed=removed,
         Changed=sorted(kinds),
     )
-
-
-def _batches(tasks: Sequence[Task]) -> Iterable[Sequence[Task]]:
-    return (tasks[start : start + _BATCH] for start in range(0, len(tasks), _BATCH))
 
 
 def _line(value: api.Changes) -> bytes:

@@ -6,7 +6,6 @@ The project or Python may be in a folder that only root can enter, such as /root
 that folder, with only the project and Python in it. This happens in a private mount namespace: no permission changes.
 """
 
-import ctypes
 import os
 import pwd
 import stat
@@ -16,8 +15,6 @@ import tempfile
 from pathlib import Path
 
 _PROJECT = Path(__file__).resolve().parent.parent
-_MOUNT_NAMESPACE = 0x20000
-"""The flag CLONE_NEWNS of unshare(2)."""
 
 
 def main(command: list[str]) -> int:
@@ -46,8 +43,7 @@ def make_reachable(paths: list[Path]) -> None:
     hidden = {path: folder for path in sorted(paths) if path.exists() and (folder := _private_folder_above(path))}
     if not hidden:
         return
-    if ctypes.CDLL(None, use_errno=True).unshare(_MOUNT_NAMESPACE):
-        raise OSError(ctypes.get_errno(), "cannot create a mount namespace")
+    os.unshare(os.CLONE_NEWNS)
     subprocess.run(["mount", "--make-rprivate", "/"], check=True)
     originals = {path: os.open(path, os.O_PATH) for path in hidden}
     for folder in set(hidden.values()):

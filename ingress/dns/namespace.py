@@ -9,11 +9,9 @@ import socket
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from core import libc
 from core.linux.dns_link import DNS_LINK, DNS_MAC
 from core.programs import run_program
 
-_CLONE_NEWNET = 0x40000000
 _CURRENT = "/proc/thread-self/ns/net"
 
 # Every address is local for incoming packets and for sockets. Every outgoing packet leaves through the link.
@@ -43,7 +41,7 @@ class ServerNamespace:
         """Create the namespace and its link to the host, unless they exist."""
         if self._file is None:
             with _returning():
-                libc.call("unshare", _CLONE_NEWNET)
+                os.unshare(os.CLONE_NEWNET)
                 _ip(_ROUTING)
                 self._file = os.open(_CURRENT, os.O_RDONLY)
         if not self._link or self._link != _link_number():
@@ -59,7 +57,7 @@ class ServerNamespace:
         """Run the block in the namespace. Sockets that the block creates stay there. Call `connect` first."""
         assert self._file is not None
         with _returning():
-            libc.call("setns", self._file, _CLONE_NEWNET)
+            os.setns(self._file, os.CLONE_NEWNET)
             yield
 
     def close(self) -> None:
@@ -76,7 +74,7 @@ def _returning() -> Iterator[None]:
         try:
             yield
         finally:
-            libc.call("setns", host.fileno(), _CLONE_NEWNET)
+            os.setns(host, os.CLONE_NEWNET)
 
 
 def _link_number() -> int:

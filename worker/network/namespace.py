@@ -5,10 +5,8 @@ import threading
 from collections.abc import Callable
 from pathlib import Path
 
-from core import libc
 from core.errors import FailedPrecondition
 
-_NETWORK_NAMESPACE = 0x40000000  # CLONE_NEWNET
 
 
 def call_inside[T](pid: int, function: Callable[[], T]) -> T:
@@ -33,7 +31,7 @@ def new_namespace() -> int:
     """Return the descriptor of a new namespace. Raises OSError."""
 
     def create() -> int:
-        libc.call("unshare", _NETWORK_NAMESPACE)
+        os.unshare(os.CLONE_NEWNET)
         return os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
 
     return _in_new_thread(create)
@@ -61,6 +59,6 @@ def _in_new_thread[T](function: Callable[[], T]) -> T:
 def _enter(path: Path, title: str) -> None:
     try:
         with path.open("rb", buffering=0) as namespace:
-            libc.call("setns", namespace.fileno(), _NETWORK_NAMESPACE)
+            os.setns(namespace, os.CLONE_NEWNET)
     except OSError as error:
         raise FailedPrecondition(f"{title} cannot be entered: {error}") from error

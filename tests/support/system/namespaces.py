@@ -1,6 +1,5 @@
 """Simulates hosts and containers by network namespaces. Each has a thread that runs Python functions inside it."""
 
-import ctypes
 import os
 import socket
 import subprocess
@@ -9,8 +8,6 @@ from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 
-_NETWORK = 0x40000000
-"""The flag CLONE_NEWNET of setns(2)."""
 _TIMEOUT = 10.0
 
 
@@ -53,11 +50,8 @@ def thread_in(namespace: str) -> ThreadPoolExecutor:
 
 def enter(namespace: str) -> None:
     """Move the calling thread into the network namespace with this path."""
-    file = os.open(namespace, os.O_RDONLY)
-    failed = ctypes.CDLL(None, use_errno=True).setns(file, _NETWORK)
-    os.close(file)
-    if failed:
-        raise OSError(ctypes.get_errno(), "setns")
+    with open(namespace, "rb") as file:
+        os.setns(file, os.CLONE_NEWNET)
 
 
 class Hosts:

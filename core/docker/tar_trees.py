@@ -191,7 +191,7 @@ def _replacing(name: str, folder: int) -> Iterator[str]:
     try:
         yield new
         os.rename(new, name, src_dir_fd=folder, dst_dir_fd=folder)
-    finally:
+    finally:  # also after a rename, which does nothing if both names are links to one file
         with suppress(OSError):
             os.unlink(new, dir_fd=folder)
 
@@ -202,20 +202,25 @@ def _entered(folder: int, parts: Sequence[str]) -> Iterator[int]:
     current = os.dup(folder)
     try:
         for part in parts:
-            with suppress(FileExistsError):
-                os.mkdir(part, 0o755, dir_fd=current)
-            try:
-                current, former = os.open(part, _FOLDER, dir_fd=current), current
-            except OSError as error:
-                if error.errno in (errno.ENOTDIR, errno.ELOOP):
-                    raise OSError(
-                        errno.ENOTDIR, f"the destination has a file or link in place of folder {part}"
-                    ) from None
-                raise
+            current, former = _open_folder(part, current), current
             os.close(former)
         yield current
     finally:
         os.close(current)
+
+
+def _open_folder(name: str, parent: int) -> int:
+    """Return a descriptor of the folder, which is created if it is missing."""
+    try:
+        return os.open(name, _FOLDER, dir_fd=parent)
+    except FileNotFoundError:
+        with suppress(FileExistsError):
+            os.mkdir(name, 0o755, dir_fd=parent)
+        return os.open(name, _FOLDER, dir_fd=parent)
+    except OSError as error:
+        if error.errno in (errno.ENOTDIR, errno.ELOOP):
+            raise OSError(errno.ENOTDIR, f"the destination has a file or link in place of folder {name}") from None
+        raise
 
 
 @contextmanager

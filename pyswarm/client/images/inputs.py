@@ -127,6 +127,8 @@ def _read_text(path: Path) -> str:
     # Converting is not enough: Docker reads some ignore files itself, and would copy what they exclude.
     if b"\0" in data:
         raise InvalidArgument(f"Docker cannot read {path}, which seems to have UTF-16 text: save it as UTF-8")
+    if b"\r" in data.strip() and b"\n" not in data:
+        raise InvalidArgument(f"Docker reads {path} as one line: save it with line feeds, not only carriage returns")
     return decode(data, errors="replace")
 
 

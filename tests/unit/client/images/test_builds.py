@@ -47,6 +47,12 @@ def test_file_that_powershell_wrote_or_extended_in_utf_16_is_refused(inputs, tmp
         inputs(context=".")
 
 
+def test_ignore_file_with_only_carriage_returns_is_refused(inputs, tmp_path):
+    (tmp_path / ".dockerignore").write_bytes(b".git\r.env\r")
+    with pytest.raises(InvalidArgument, match="save it with line feeds"):
+        inputs(context=".")
+
+
 def test_first_pattern_counts_behind_a_byte_order_mark(inputs, tmp_path):
     (tmp_path / ".dockerignore").write_text(".env\r\n", "utf-8-sig")
     before = inputs(context=".").digest

@@ -174,13 +174,17 @@ def _field(hint: Any) -> tuple[_Encode | None, _Decode | None, Any]:
         (hint,) = (item for item in get_args(hint) if item is not type(None))
         return *_value(hint), None
     if get_origin(hint) is frozendict:
-        return dict, frozendict, frozendict()
+        return dict, _decode_map, frozendict()
     if get_origin(hint) is not tuple:
         return *_value(hint), hint(0) if issubclass(hint, IntEnum) else hint()
     encode_item, decode_item = _value(get_args(hint)[0])
     if encode_item is None or decode_item is None:
         return None, tuple, ()
     return lambda items: list(map(encode_item, items)), lambda items: tuple(map(decode_item, items)), ()
+
+
+def _decode_map(entries: Mapping[Any, Any]) -> frozendict[Any, Any]:
+    return frozendict({key: entries[key] for key in entries})  # faster than passing protobuf's map itself
 
 
 def _value(hint: Any) -> tuple[_Encode | None, _Decode | None]:

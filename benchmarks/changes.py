@@ -78,7 +78,7 @@ def lose_node(tx: Transaction, service: Service) -> None:
 
 def label_node(tx: Transaction, service: Service) -> None:
     node = _ready_node(tx)
-    tx.update(replace(node, spec=replace(node.spec, labels={"disk": new_id()})))
+    tx.update(replace(node, spec=replace(node.spec, labels=frozendict({"disk": new_id()}))))
 
 
 def add_service(tx: Transaction, service: Service) -> None:

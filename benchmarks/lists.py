@@ -125,7 +125,7 @@ def make_nodes(count: int, authority: Authority) -> Iterator[Node]:
 
 def make_service(name: str, replicas: int) -> Service:
     image = "registry.example.com/shop/backend:1.4.2@sha256:" + 64 * "0"
-    container = ContainerSpec(image=image, env=("A=1", "B=2"), labels={"app": name})
+    container = ContainerSpec(image=image, env=("A=1", "B=2"), labels=frozendict({"app": name}))
     return Service(id=new_id(), spec=ServiceSpec(name=name, replicas=replicas, task=TaskSpec(container=container)))
 
 

@@ -68,7 +68,9 @@ def _node(number: int) -> Node:
 
 
 def _service(number: int) -> Service:
-    task = TaskSpec(container=ContainerSpec(image="nginx:1.27", env=("A=1", "B=2"), labels={"app": f"app{number}"}))
+    task = TaskSpec(
+        container=ContainerSpec(image="nginx:1.27", env=("A=1", "B=2"), labels=frozendict({"app": f"app{number}"}))
+    )
     return Service(id=f"service{number:018}", spec=ServiceSpec(name=f"web-{number}", replicas=REPLICAS, task=task))
 
 

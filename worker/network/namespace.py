@@ -8,7 +8,6 @@ from pathlib import Path
 from core.errors import FailedPrecondition
 
 
-
 def call_inside[T](pid: int, function: Callable[[], T]) -> T:
     """Return the result of `function`, or raise its exception.
 

@@ -19,6 +19,7 @@ from pyswarm.client.lookups import objects_of
 from pyswarm.client.paths import paths_read, stored_paths
 from pyswarm.client.project_files.deployed import ClusterState, Deployed
 from pyswarm.client.project_files.mounts import Conversion, Copied, refuse_loss
+from pyswarm.client.project_files.written_copies import fetch_copies, refuse_saved_changes
 from pyswarm.client.reads import Read
 from pyswarm.client.volumes import VOLUMES
 from pyswarm.common import api
@@ -38,6 +39,7 @@ def convert_project_paths(
         stored_paths(client),
         lambda reference: unless_not_found(lambda: client.get(f"{IMAGES}/{reference}")) is not None,
         partial(_compare, client),
+        partial(fetch_copies, client, name),
         pins=copies and not Policy(client.get("/swarm")["Spec"].get("VolumePlacement") or Policy.PIN).waits,
     )
     return converted(stack, name, services, state, copies, options.leave_data)
@@ -84,6 +86,10 @@ def converted(
     kept = {bind.source for bind in all_binds if not bind.in_project}
     deployed = Deployed.of(name, state.services, state.volumes, state.paths, kept)
     existing = {PurePosixPath(absolute(path, stack.folder, stack.variables)): path for path in deployed.folders}
+    for bind in binds:
+        archive = deployed.writable_copy(bind.service, bind.target)
+        if archive and bind.path not in abandoned and os.path.isfile(bind.source):
+            refuse_saved_changes(name, bind, archive, state.fetch_copies)
     if copies:
         conversion = Conversion(name, services, binds, state, deployed, existing, forced)
         conversion.check(abandoned)

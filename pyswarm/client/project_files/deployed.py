@@ -9,6 +9,7 @@ from core.docker.project_files import FILES_LABEL
 from core.settings.labels import STACK
 from pyswarm.client.compose.names import scoped
 from pyswarm.client.project_files.layout import Content, Use
+from pyswarm.client.project_files.written_copies import Fetch
 from pyswarm.common import api
 
 
@@ -23,6 +24,7 @@ class ClusterState(NamedTuple):
     """Returns whether the cluster has the archive with this reference."""
     compare: Callable[[str, Sequence[str]], api.ComparedVolume]
     """Returns the versions at these keys in the volume with this name; without keys, those that it was given."""
+    fetch_copies: Fetch
     pins: bool
     """Whether volumes need the placement `pin`, because the default would start their tasks without their data."""
 
@@ -127,6 +129,11 @@ class Deployed(NamedTuple):
         """Return whether the service has a copy of a single file at the target. A copied folder is always read-only."""
         old = self.mounts.get((use.service, use.target)) or {}
         return _is_copy(old) and (not old.get("ReadOnly") or use.looks_like_file)
+
+    def writable_copy(self, service: str, target: str) -> str:
+        """Return the archive of a mount that gives each task a file of its own to write; else an empty text."""
+        old = self.mounts.get((service, PurePosixPath(target))) or {}
+        return old["Files"] if _is_copy(old) and not old.get("ReadOnly") else ""
 
     def paths_in(self, volume: str) -> set[str]:
         """Return the project's path that a volume belongs to, and those that the stack's services mount from it."""

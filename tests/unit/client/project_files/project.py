@@ -94,6 +94,12 @@ class Project:
         self.home = folder / "home"
         self.node = Node(folder / "node")
         self.specs, self.volumes, self.paths = [], {}, []
+        self.copies: dict[str, str] = {}
+        """The text in each task's own copy of a single file, by the task's id."""
+
+    def fetch_copies(self, bind, folder: Path) -> None:
+        for task, text in self.copies.items():
+            (folder / task).write_text(text)
 
     def write(self, *names: str, text: str = "text") -> None:
         for name in names:
@@ -115,7 +121,9 @@ class Project:
         specs = [service_body(stack, "shop", key) for key in stack.services]
         deployed = [{"Spec": spec} for spec in self.specs]
         volumes = list(self.volumes.values())
-        state = ClusterState(deployed, volumes, self.paths, self.node.manifests.__contains__, self.compare, pins=False)
+        state = ClusterState(
+            deployed, volumes, self.paths, self.node.manifests.__contains__, self.compare, self.fetch_copies, pins=False
+        )
         self.result = converted(stack, "shop", specs, state, copies, leave)
         self.result.check([spec["Name"] for spec in specs])
         for archive in self.result.archives:

@@ -265,6 +265,32 @@ def test_missing_file_does_not_become_an_empty_volume(project, name, is_read_onl
     assert "--leave-data" not in str(refusal.value)
 
 
+@pytest.mark.parametrize("later", ["./app.conf:/conf", "./app.conf:/conf:ro"])
+@pytest.mark.parametrize("copies", [True, False])
+@pytest.mark.parametrize(
+    ("in_task", "in_project", "is_refused"),
+    [
+        ("first", "first", False),
+        ("first", "edited", False),
+        ("saved", "saved", False),
+        ("saved", "first", True),
+        ("saved", "edited", True),
+    ],
+)
+def test_what_a_task_has_saved_in_its_own_copy_is_not_lost(project, later, copies, in_task, in_project, is_refused):
+    project.write("app.conf", text="first")
+    project.deploy(web="./app.conf:/conf:ro")
+    del mounts_of(project.specs[0])[0]["ReadOnly"]  # up to 0.7.0, a writable file was a copy
+    project.copies = {"t1": "first", "t2": in_task}
+    project.write("app.conf", text=in_project)
+    if is_refused:
+        with pytest.raises(StackError, match=r"`pyswarm cp t2:/conf \./app\.conf` first"):
+            project.deploy(copies=copies, web=later)
+    left = ["./app.conf"] if is_refused else []
+    deployed = project.deploy(*left, copies=copies, web=later)["web:/conf"]
+    assert deployed.endswith("copy" if copies and later.endswith(":ro") else "/app.conf")
+
+
 @pytest.mark.parametrize("later", [{"db": "./data:/data"}, {"renamed": "./data:/other"}])
 @pytest.mark.parametrize("is_removed", [False, True])
 def test_data_on_a_node_is_not_replaced_by_a_volume(project, later, is_removed):

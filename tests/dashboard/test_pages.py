@@ -452,6 +452,7 @@ async def test_find_keeps_its_text_and_returns_to_the_page_before(tab: Visit):
     await expect(field).to_have_value("web")
 
 
+@pytest.mark.release
 async def test_more_tabs_than_http_connections_stay_usable(browser: Browser, tmp_path: Path):
     """Browsers limit HTTP connections to six per host, but not WebSockets. Each visible tab keeps a WebSocket open."""
     async with run_dashboard(tmp_path) as dashboard, visit(browser, base_url=dashboard.base) as first:

@@ -30,6 +30,7 @@ def test_navigation_has_each_page_once() -> None:
 
 
 @pytest.mark.parametrize("link", ["gone.md", "tutorial.md#gone"])
+@pytest.mark.release
 def test_broken_link_fails_the_build(checkout: Path, link: str) -> None:
     with (checkout / "docs/concepts.md").open("a") as page:
         page.write(f"\n[More]({link})\n")
@@ -37,6 +38,7 @@ def test_broken_link_fails_the_build(checkout: Path, link: str) -> None:
     assert (done.returncode, "concepts.md" in done.stdout + done.stderr) == (1, True), done
 
 
+@pytest.mark.release
 async def test_search_finds_a_guide_without_requests_to_other_hosts(checkout: Path) -> None:
     assert (done := build(checkout)).returncode == 0, done
     site = checkout / "build/site/html"

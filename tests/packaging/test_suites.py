@@ -78,6 +78,7 @@ def test_interrupted_suite_continues_with_the_first_test_of_the_interrupted_file
 
 
 @pytest.mark.parametrize("failing", ["assert False", "pytest.skip()", "os._exit(1)"])
+@pytest.mark.release
 def test_continued_suite_repeats_only_the_file_that_has_failed(tmp_path, failing):
     write(tmp_path, a="pass", b=failing)
     done, _ = run(tmp_path)
@@ -99,6 +100,7 @@ def test_second_try_is_listed_and_the_first_failure_is_kept(tmp_path):
 
 
 @pytest.mark.parametrize("body", ["starve()", "starve(); assert False"])
+@pytest.mark.release
 def test_starved_suite_has_neither_passed_nor_failed(tmp_path, body):
     write(tmp_path, a=body)
     done, _ = run(tmp_path, settings="")

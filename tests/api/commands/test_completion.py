@@ -66,6 +66,7 @@ async def folder(session, node, engine, socket_path, tmp_path):
 
 
 @pytest.mark.parametrize("shell", SHELLS)
+@pytest.mark.release
 async def test_shell_completes_commands_values_names_and_files(folder, socket_path, shell):
     command, script = SHELLS[shell]
     environment = {

@@ -75,6 +75,7 @@ async def test_endless_file_of_a_project_is_refused(pyswarm: PyswarmCli, tmp_pat
         ("", "A=1\n", "", "more than 20000 variables"),
     ],
 )
+@pytest.mark.release
 async def test_env_file_at_the_limit_gets_a_message(pyswarm: PyswarmCli, tmp_path: Path, start, repeated, end, error):
     (tmp_path / "large.env").write_text(start + repeated * ((MAX_PROJECT_FILE - 10) // len(repeated)) + end)
     assert error in await error_of(pyswarm, tmp_path, "env import --stack shop large.env")

@@ -136,6 +136,7 @@ def _members(value: Any) -> Iterator[tuple[str, Any]]:
 
 
 @pytest.mark.parametrize("path", BODIES)
+@pytest.mark.release
 async def test_body_with_one_invalid_value_causes_no_internal_error(path: str) -> None:
     """An accepted body changes the cluster, so the next body is sent to a new cluster."""
     without_cluster = path in ("/swarm/init", "/swarm/join")

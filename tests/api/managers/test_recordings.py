@@ -179,6 +179,7 @@ def test_nodes_open_their_files_and_keep_each_object(tmp_path: Path, recording: 
 
 
 @each_recording
+@pytest.mark.release
 def test_backup_is_restored_with_each_object(tmp_path: Path, recording: Recording) -> None:
     with restored(recording, tmp_path) as manager:
         run_task_on_each_node(manager)

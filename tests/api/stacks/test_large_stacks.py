@@ -51,6 +51,7 @@ async def test_large_stack_stops_and_starts(shop: Shop):
 
 
 @pytest.mark.parametrize("command", ["plan", "deploy"])
+@pytest.mark.release
 async def test_command_refuses_too_many_services_before_it_builds(shop: Shop, command: str):
     add_to_file(shop, BUILT | {f"s{number}": {"image": "app"} for number in range(MAX_STACK_SERVICES - 2)})
     index = shop.cluster.store.index

@@ -110,6 +110,7 @@ def test_INT_02_worker_without_power_loses_its_tasks_and_keeps_its_id(web: Clust
     web.wait_running("web", 2)
 
 
+@pytest.mark.release
 def test_disconnected_leader_refuses_writes_and_rejoins(web: Cluster) -> None:
     leader = web.leader()
     other = next(name for name in MANAGERS if name != leader)
@@ -126,6 +127,7 @@ def test_disconnected_leader_refuses_writes_and_rejoins(web: Cluster) -> None:
     )
 
 
+@pytest.mark.release
 def test_RFT_03_cluster_reports_the_lost_quorum_and_survives_a_power_loss_of_all_hosts(web: Cluster) -> None:
     """At first, one manager keeps its power. A power loss closes no connections, so this manager notices the missing
     managers only by a timeout.

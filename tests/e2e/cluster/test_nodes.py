@@ -135,6 +135,7 @@ def test_node_that_left_joins_again_and_gets_no_tasks_until_its_engine_runs(web:
     web.pyswarm("m1", "service", "scale", "web=5")
 
 
+@pytest.mark.release
 def test_manager_leaves_only_by_force(web: Cluster) -> None:
     output = web.pyswarm("m2", "leave", check=False)
     assert "--force" in output

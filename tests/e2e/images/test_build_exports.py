@@ -19,6 +19,7 @@ LARGE = 8_000_000
 
 
 @pytest.mark.parametrize("store", ["classic", pytest.param("containerd", marks=pytest.mark.nightly)])
+@pytest.mark.release
 def test_change_reads_only_its_layer_and_an_unreachable_endpoint_does_no_harm(store: str, tmp_path: Path) -> None:
     (tmp_path / "Dockerfile").write_text("FROM scratch\nCOPY large /\nCOPY page /\n")
     (tmp_path / "large").write_bytes(os.urandom(LARGE))

@@ -91,6 +91,7 @@ def cluster() -> Iterator[Cluster]:
             yield cluster
 
 
+@pytest.mark.release
 def test_names_and_virtual_ips_lead_to_the_tasks_of_all_nodes(cluster: Cluster) -> None:
     tasks = task_containers(cluster, "server", 3)
     for client in tasks:

@@ -65,6 +65,7 @@ def task_with_error(cluster: Cluster, service: str) -> Any:
     return wait_for(f"a task of {service} has an error", statuses)[0]
 
 
+@pytest.mark.release
 def test_unused_ingress_network_makes_room_for_the_new_host(cluster: Cluster) -> None:
     assert subnet_of(cluster, "ingress") == "10.1.0.0/24"
     for host in cluster.hosts:

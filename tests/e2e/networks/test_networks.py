@@ -189,6 +189,7 @@ def test_task_in_an_internal_network_reaches_no_host(back: Cluster) -> None:
     assert closed.reached((host.address, 8080) for host in back.hosts) == set()
 
 
+@pytest.mark.release
 def test_new_tasks_connect_while_services_are_updated_and_scaled(back: Cluster) -> None:
     """Connections to the tasks that keep running do not break."""
     client = containers(back, "client", 3)[0]
@@ -223,6 +224,7 @@ def settled(cluster: Cluster) -> dict[str, set[str]]:
     return states[-1]
 
 
+@pytest.mark.release
 def test_restart_of_all_daemons_changes_nothing(back: Cluster) -> None:
     before = settled(back)
     for host in back.hosts:

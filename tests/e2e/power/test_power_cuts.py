@@ -23,6 +23,7 @@ def host(cluster: Cluster, request) -> Host:
     return cluster.host(request.param)
 
 
+@pytest.mark.release
 def test_a_cut_is_refused_for_the_file_system_of_another_host(cluster: Cluster) -> None:
     m1, w1 = cluster.hosts
     with pytest.raises(LabError, match="is not on the file system"):
@@ -30,5 +31,6 @@ def test_a_cut_is_refused_for_the_file_system_of_another_host(cluster: Cluster) 
     w1.run("touch", "/srv/host/still-writable")
 
 
+@pytest.mark.release
 def test_tasks_get_intact_images_after_a_cut_in_a_pull_and_after_a_load(cluster: Cluster, host: Host) -> None:
     check_cut_in_a_pull(cluster, host)

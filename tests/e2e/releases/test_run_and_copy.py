@@ -10,6 +10,7 @@ from tests.support.lab.one_offs import SERVICES, deploy_shop, jobs
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 
 
+@pytest.mark.release
 def test_command_reads_a_copied_file_and_its_result_is_copied_back(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("copied ")
     with new_hosts(1, 1, native=["w1"]) as cluster:

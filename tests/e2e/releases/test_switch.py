@@ -61,6 +61,7 @@ def on_port(shop: Shop, path: str = "/") -> Any:
     return steady_requests(shop.cluster.host("m1").address, PORT, host="", path=path)
 
 
+@pytest.mark.release
 def test_backend_without_a_port_switches_unnoticed_and_its_errors_revert_it(shop: Shop) -> None:
     shop.deploy(behind_proxy(with_orders("1")))
     shop.wait_until_open("back")

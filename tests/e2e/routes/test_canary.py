@@ -98,6 +98,7 @@ def test_canary_gets_its_share_of_routes_and_nothing_of_published_ports(shop: Sh
     assert (shop.tasks(), shop.tasks(is_canary=True)) == (old, set())
 
 
+@pytest.mark.release
 def test_canary_that_responds_with_500_is_rolled_back(shop: Shop) -> None:
     old = shop.tasks()
     with route_load("shop.test", shop.addresses) as load:

@@ -38,6 +38,7 @@ def gpus(cluster: Cluster) -> list[str]:
     return sorted(found)
 
 
+@pytest.mark.release
 def test_each_container_has_its_own_named_resource(cluster: Cluster) -> None:
     """Also checks that a task is stopped when its resource is removed from the node."""
     expected = [{"NamedResourceSpec": {"Kind": "gpu", "Value": f"UUID{number}"}} for number in (1, 2)]

@@ -37,6 +37,7 @@ def reaches_db(cluster: Cluster, name: str) -> bool:
     )
 
 
+@pytest.mark.release
 def test_names_and_the_fixed_address_lead_to_the_task_also_after_a_move(cluster: Cluster) -> None:
     cluster.pyswarm(
         "m1", "stack", "deploy", "--detach=false", "--resolve-image=never", "-c", "-", "old", input=FILE.encode()

@@ -163,6 +163,7 @@ def check_port_forward(cluster: Cluster, pair: Pair) -> None:
     assert containers(cluster, pair.host, pair.main)[0].startswith(name)
 
 
+@pytest.mark.release
 def test_pairs_from_compose_keys_talk_over_loopback(cluster: Cluster, tmp_path: Path) -> None:
     deploy(cluster, tmp_path, {"web": web(extra_hosts=["extra:10.9.8.7"]), "proxy": proxy()})
     found = on_each_host(cluster)

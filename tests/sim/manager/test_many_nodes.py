@@ -131,6 +131,7 @@ def test_nodes_connect_before_lost_tasks_are_replaced_after_a_power_cut(nodes: i
 
 @pytest.mark.timeout(900)
 @pytest.mark.usefixtures("no_logs")
+@pytest.mark.release
 def test_node_whose_connection_breaks_returns_before_it_is_marked_as_down() -> None:
     with asyncio.Runner(loop_factory=ProgramLoop) as runner:
         runner.run(break_connections())

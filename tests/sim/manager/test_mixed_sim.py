@@ -9,13 +9,17 @@ from tests.support.cluster_sim.run import seeds
 
 QUICK_SEEDS = (10, 18, 22, 47)
 """They have a tight cluster, a mistyped constraint and tag, a deployment in a watch, and a rebalanced migration."""
+MERGE_SEEDS = 20
+"""The suite `release` runs the higher ones."""
 EARLIER_FAILURES = (47, 48, 59, 150, 241, 248, 256, 268, 282, 367, 401, 606, 664, 948, 978)
 EARLIER_FAILURES += (1032, 1058, 1100, 1140, 1153, 1190, 1270, 1386, 1739, 1775, 1951, 1971)
 """These seeds have failed with equal nodes."""
 
 
 def in_tier(seed: int):
-    return seed if seed in QUICK_SEEDS else pytest.param(seed, marks=pytest.mark.slow)
+    if seed in QUICK_SEEDS:
+        return seed
+    return pytest.param(seed, marks=pytest.mark.slow if seed < MERGE_SEEDS else pytest.mark.release)
 
 
 def check(simulation: MixedSimulation, arguments: str) -> None:
@@ -42,6 +46,7 @@ def test_broken_versions_do_not_serve_for_long(seed: int) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", [2, 3])
+@pytest.mark.release
 def test_seed_is_repeatable(seed: int) -> None:
     assert simulation_of(seed).run().events == simulation_of(seed).run().events
 

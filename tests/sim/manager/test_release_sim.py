@@ -95,6 +95,7 @@ def test_pruned_service_that_has_never_started_does_not_return(seed: int) -> Non
     ReleaseSimulation(seed).run()
 
 
+@pytest.mark.release
 def test_the_simulation_has_all_results() -> None:
     missing = set(State) - set(ACTIVE)
     for seed in range(10):

@@ -11,6 +11,7 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize("seed", seeds("6,9,14"))
+@pytest.mark.release
 def test_no_group_is_split_and_no_sidecar_is_left_behind(seed: int) -> None:
     print(f"to repeat: CLUSTER_SEEDS={seed} pytest {__file__}")
     GroupSimulation(seed).run()

@@ -14,6 +14,8 @@ from tests.support.raft_sim.fuzz import RULES, SEEDS_FOR_ALL_FAULTS, Run, run_se
 
 pytestmark = pytest.mark.slow
 DEFAULT_SEEDS = "0-29"
+MERGE_SEEDS = 8
+"""The suite `release` runs the higher ones."""
 
 
 def seeds() -> list[int]:
@@ -30,7 +32,11 @@ def run_once(tmp_path_factory: pytest.TempPathFactory) -> Callable[[int], Run]:
     return cache(lambda seed: run_seed(seed, tmp_path_factory.mktemp("seed")))
 
 
-@pytest.mark.parametrize("seed", seeds())
+def in_tier(seed: int):
+    return seed if seed < MERGE_SEEDS else pytest.param(seed, marks=pytest.mark.release)
+
+
+@pytest.mark.parametrize("seed", [in_tier(seed) for seed in seeds()])
 def test_log_is_linearizable_under_random_faults(seed: int, run_once: Callable[[int], Run]) -> None:
     print(f"to repeat: RAFT_SEEDS={seed} pytest {__file__}")
     run = run_once(seed)
@@ -54,6 +60,7 @@ def test_seed_is_repeatable(tmp_path: Path) -> None:
 
 if len(seeds()) >= SEEDS_FOR_ALL_FAULTS:
 
+    @pytest.mark.release
     def test_all_faults_and_guard_rules_occurred(run_once: Callable[[int], Run]) -> None:
         """Check all seeds of this run together: a fault that never occurs is not tested.
 

@@ -16,6 +16,8 @@ PROJECT_PATH = "pyswarm.project-path"
 """The label of images that hold files of a project, not a container's file system."""
 BUILD_INPUTS = "pyswarm.build-inputs"
 """The label of images that were built for a stack. It has the digest of the build's inputs, if that is known."""
+BUILD_ARGUMENTS = "pyswarm.build-arguments"
+"""The label with the names of the arguments that had their whole values in an image's build, as a JSON list."""
 HAPROXY_VERSION = "pyswarm.haproxy.version"
 """The label of the images that a leader makes for the router."""
 KEY_BYTES = 32

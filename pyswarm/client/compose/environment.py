@@ -36,7 +36,7 @@ class Resolver:
     """Whether to write the dollar signs in the files as `$$`."""
     stored: StoredVariables | None = None
     empty: list[Use] = field(default_factory=list)
-    """Collects the names under `environment` without a value, and the empty values of env files."""
+    """Collects the names under `environment` and `args` without a value, and the empty values of env files."""
 
     def resolve(self, service: Section) -> None:
         """Replace `env_file` and `label_file` by their contents. Raises StackError."""

@@ -20,7 +20,6 @@ from pyswarm.client.compose.routes import pages_of_routes, secrets_of_routes
 from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.sidecars import Attached, find_sidecars
 from pyswarm.client.compose.start_order import add_linked_services, in_start_order, settle_dependencies
-from pyswarm.client.compose.stored import StoredVariables
 from pyswarm.client.compose.templates import escape_foreign_templates
 from pyswarm.common import api
 
@@ -134,7 +133,7 @@ def _settle(stack: Stack, resolver: Resolver, defined: Table, warnings: list[str
         warnings += resolver.stored.check_stack(stack.services.values(), definitions)
     for key, service in stack.services.items():
         resolver.resolve(Section(service, f"services.{key}"))
-        _complete(Section(service, f"services.{key}"), stack, resolver.stored)
+        _complete(Section(service, f"services.{key}"), stack, resolver)
     like_docker = [file for file, source in stack.sources.items() if source.readings.like_docker]
     warnings += settle_dependencies(stack.services, defined, like_docker)
     add_linked_services(stack.services, like_docker)
@@ -193,7 +192,7 @@ def _is_chosen(service: Table, profiles: set[str]) -> bool:
     return not own or bool(profiles.intersection(own)) or "*" in profiles
 
 
-def _complete(service: Section, stack: Stack, stored: StoredVariables | None) -> None:
+def _complete(service: Section, stack: Stack, resolver: Resolver) -> None:
     """Settle what a later file could still have changed."""
     table = service.table
     for key in ("command", "entrypoint"):
@@ -201,7 +200,7 @@ def _complete(service: Section, stack: Stack, stored: StoredVariables | None) ->
             del table[key]
     if service.section("healthcheck").flag("disable"):
         table["healthcheck"].pop("test", None)
-    escape_foreign_templates(service.section("environment").table, stored)
+    escape_foreign_templates(service.section("environment").table, resolver.stored)
     if "build" not in service:
         return
     build, arguments = table["build"], service.section("build").section("args").table
@@ -209,6 +208,8 @@ def _complete(service: Section, stack: Stack, stored: StoredVariables | None) ->
         build.put("dockerfile", "Dockerfile")
     for name in [name for name, value in arguments.items() if value is None]:
         arguments[name] = stack.variables_at(arguments.places[name]).get(name)
+        if not arguments[name]:
+            resolver.empty.append(Use(arguments.places[name], f"{service.path}.build.args.{name}", name, ""))
         if arguments[name] is None:
             del arguments[name]
 

@@ -1,5 +1,6 @@
 """Gives the services with the key `build` their images: stored ones if the inputs are unchanged, else new builds."""
 
+import json
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -7,7 +8,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from core.docker.images import CLUSTER_REGISTRY, cluster_reference, split_reference
+from core.docker.images import BUILD_ARGUMENTS, CLUSTER_REGISTRY, cluster_reference, split_reference
 from core.errors import PyswarmError
 from core.settings.labels import IMAGE
 from pyswarm.client.compose.builds import SERVICE_CONTEXT, build_of, built_name, name_part
@@ -19,6 +20,7 @@ from pyswarm.client.deployment.desired import DesiredStack
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.stack_images import image_of
+from pyswarm.client.deployment.unset_variables import check_arguments
 from pyswarm.client.errors import OperationFailed, TimedOut
 from pyswarm.client.formatting import tagged_image_name
 from pyswarm.client.images.dockerfile import base_images
@@ -42,6 +44,8 @@ class _Job:
     services: list[api.ServiceSpec] = field(default_factory=list)
     stored: api.Image | None = None
     """The stored image that makes the build unnecessary."""
+    arguments: Sequence[str] = ()
+    """The names of the build arguments that have their whole values."""
 
     @property
     def names(self) -> str:
@@ -82,6 +86,12 @@ class StackBuilds:
         flags = [flag for flag, is_given in (("--no-cache", options.no_cache), ("--pull", options.pull)) if is_given]
         is_brief = options.is_safe and os.environ.get("BUILDKIT_PROGRESS") != "plain"
         self._building = Building(client, name_part(desired.name), options.builder, flags, reporter, is_brief)
+        for job in self._jobs:
+            for name in (service["Name"] for service in job.services):
+                deployed = self._building.labels_of(self._running.get(name, "")).get(BUILD_ARGUMENTS, "[]")
+                emptied = check_arguments(stack, owners[keys[name]], name, json.loads(deployed))
+                given = {argument for argument, value in job.inputs.build.args.items() if value}
+                job.arguments = sorted(given - emptied)
         for job in self._jobs if not options.rebuilds else ():
             found = self._building.stored_builds(job.inputs)
             running = {self._running.get(service["Name"]) for service in job.services}
@@ -110,6 +120,8 @@ class StackBuilds:
                     digest, labels = job.stored["Digest"], job.stored["Labels"]
                 else:
                     digest, labels = self._building.build(job.inputs, job.names)
+                if job.arguments:
+                    labels = {**labels, BUILD_ARGUMENTS: json.dumps(job.arguments)}
                 self._store(job, digest, labels)
 
     def _store(self, job: _Job, digest: str, labels: Mapping[str, str]) -> None:
@@ -118,7 +130,7 @@ class StackBuilds:
         def store(service: api.ServiceSpec) -> None:
             name, _, _ = split_reference(service["Labels"][IMAGE])
             reference = cluster_reference(name, digest)
-            if not job.stored or self._running.get(service["Name"]) != reference:
+            if not job.stored or job.stored["Labels"] != labels or self._running.get(service["Name"]) != reference:
                 body = {"Name": name, "Tag": _TAG, "Manifest": digest, "Labels": labels}
                 report_deletions(self._client.post(ApiPath[api.PushedImage](IMAGES), body), self._reporter.warn_once)
             _set_image(service, reference)

@@ -1,8 +1,10 @@
 """Refuses a deployment in which an unset or empty variable would empty a deployed value, or a part of one."""
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 
+from core.settings.labels import IMAGE
+from pyswarm.client.compose.builds import built_name
 from pyswarm.client.compose.document import Items, Place, StackError, Table
 from pyswarm.client.compose.interpolation import Use
 from pyswarm.client.compose.load import Stack
@@ -16,6 +18,7 @@ from pyswarm.common.spec_changes import changes, versions
 
 _CONTAINER = "TaskTemplate.ContainerSpec"
 _FIELDS = {
+    "image": f"Labels.{IMAGE}",
     "environment": f"{_CONTAINER}.Env.{{entry}}",
     "labels": f"{_CONTAINER}.Labels.{{entry}}",
     "deploy.labels": "Labels.{entry}",
@@ -30,6 +33,7 @@ _FIELDS = {
 }
 """The fields of a spec, by the keys of a service in the files."""
 _PATH = re.compile(rf"services\.[^.]+\.(?P<key>{'|'.join(map(re.escape, _FIELDS))})(?:\.(?P<entry>.+)|\[.+)?")
+_ARGUMENT = re.compile(r"services\.[^.]+\.build\.args(?:\.(?P<entry>.+)|\[.+)")
 
 
 def check_unset_variables(client: Client, desired: DesiredStack, existing: Mapping[str, api.Service]) -> None:
@@ -42,10 +46,27 @@ def check_unset_variables(client: Client, desired: DesiredStack, existing: Mappi
         if not uses or name not in existing:
             continue
         replaced = {change.field for change in changes(existing[name]["Spec"], spec, {}) if change.before}
+        if (existing[name]["Spec"].get("Labels") or {}).get(IMAGE) == built_name(desired.name, keys[name]):
+            replaced.discard(_FIELDS["image"])  # a build does not have the name in the files
         for use, way_out in uses:
             if _field_of(use) in replaced:
                 raise _refusal(use, name, way_out)
     _check_contents(client, desired, existing)
+
+
+def check_arguments(stack: Stack, key: str, name: str, deployed: Collection[str]) -> set[str]:
+    """Return the build arguments of the service `key` that have an empty variable.
+
+    Raise StackError if one of them is in `deployed`: the arguments with whole values in the image that `name` runs.
+    """
+    emptied = set()
+    for use, way_out in _empty_in(stack, key):
+        if found := _ARGUMENT.fullmatch(use.path):
+            argument = _entry_of(found, use)
+            if argument in deployed:
+                raise _refusal(use, name, way_out)
+            emptied.add(argument)
+    return emptied
 
 
 def _check_contents(client: Client, desired: DesiredStack, existing: Mapping[str, api.Service]) -> None:
@@ -85,6 +106,8 @@ def _empty_in(stack: Stack, key: str) -> Iterator[tuple[Use, str]]:
     for use in stack.empty_entries:
         if use.path == f"services.{key}.environment.{use.name}":
             yield use, f'`{use.name}: ""` under `environment`'
+        elif use.path == f"services.{key}.build.args.{use.name}":
+            yield use, f'`{use.name}: ""` under `args`'
 
 
 def _places(value: object) -> Iterator[Place]:
@@ -100,5 +123,8 @@ def _field_of(use: Use) -> str | None:
     found = _PATH.fullmatch(use.path)
     if found is None:
         return None
-    entry = found["entry"] or use.value.partition("=")[0]  # the item of a list is NAME=VALUE
-    return _FIELDS[found["key"]].format(entry=entry)
+    return _FIELDS[found["key"]].format(entry=_entry_of(found, use))
+
+
+def _entry_of(found: re.Match[str], use: Use) -> str:
+    return found["entry"] or use.value.partition("=")[0]  # the item of a list is NAME=VALUE

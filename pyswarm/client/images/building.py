@@ -64,6 +64,10 @@ class Building:
             if inputs.build.platforms or any(item["Architecture"] in self._nodes for item in image["Platforms"])
         ]
 
+    def labels_of(self, reference: str) -> Mapping[str, str]:
+        """Return the labels of one of the stack's stored images; none for any other reference."""
+        return next((image["Labels"] for image in self._stored if image["Reference"] == reference), {})
+
     def build(self, inputs: Inputs, name: str) -> tuple[str, Mapping[str, str]]:
         """Build the image and send its blobs. Return its digest, and the labels to store it with."""
         platforms = inputs.build.platforms or [""]

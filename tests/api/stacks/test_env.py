@@ -8,9 +8,14 @@ from pathlib import Path
 
 import pytest
 
+from core.docker.images import BUILD_INPUTS
 from core.model import Environment, NodeDescription, Release, Task
 from core.settings.task_template import expand
 from manager.state.backup import read_copy, write_copy
+from pyswarm.client.compose.builds import build_of
+from pyswarm.client.compose.load import load
+from pyswarm.client.images.inputs import Inputs
+from tests.support.data import pushes
 
 FLAGS = ("--resolve-image=never", "--detach")
 PRODUCTION = ("-c", "compose.yaml", "-c", "prod.yaml", "--env-file", "prod.env")
@@ -335,6 +340,40 @@ async def test_empty_variable_cannot_empty_an_env_file_or_config(pyswarm, cluste
         (project / "compose.yaml").write_text(text.replace(*allowed) if spec_of(cluster, "web") == deployed else text)
         await pyswarm("deploy", *FLAGS)
         assert spec_of(cluster, "web") != deployed
+
+
+@pytest.mark.parametrize(("image", "value"), [("${VALUE}app", "registry.example/"), ("app:1${VALUE}", "-alpine")])
+async def test_unset_variable_cannot_change_an_image(pyswarm, project, image: str, value: str) -> None:
+    (project / "compose.override.yaml").unlink()
+    (project / "compose.yaml").write_text(json.dumps({"services": {"web": {"image": image}}}))
+    for text, code in (("", 0), ("", 0), (f"VALUE={value}", 0), ("", 1)):
+        (project / ".env").write_text(text)
+        result = await pyswarm.run("deploy", *FLAGS)
+        assert (result.exit, "shop_web would lose" in result.stderr) == (code, bool(code)), result.stderr
+
+
+@pytest.mark.parametrize("args", [{"URL": "https://${VALUE}/api"}, ["URL=$VALUE"], ["VALUE"]])
+async def test_unset_variable_cannot_empty_an_argument_of_the_deployed_build(pyswarm, session, project, args) -> None:
+    def describe(arguments) -> None:
+        build = {"context": "src", "dockerfile_inline": "FROM scratch", "args": arguments}
+        (project / "compose.yaml").write_text(json.dumps({"services": {"web": {"image": "${NO}web", "build": build}}}))
+
+    async def store_build(content: bytes, variables: dict[str, str]) -> None:
+        stack = load([str(project / "compose.yaml")], variables)
+        digest = Inputs(build_of(stack, "web"), "").digest
+        await pushes.push(session, "shop/web", pushes.build_of(content), Labels={BUILD_INPUTS: digest})
+
+    (project / "compose.override.yaml").unlink()
+    describe(args)
+    await store_build(b"without", {})
+    await store_build(b"with", {"VALUE": "shop.example"})
+    for text, code in (("", 0), ("", 0), ("VALUE=shop.example", 0), ("", 1), ("VALUE=", 1)):
+        (project / ".env").write_text(text)
+        result = await pyswarm.run("deploy", *FLAGS)
+        assert (result.exit, "shop_web would lose" in result.stderr) == (code, bool(code)), result.stderr
+    assert "shop_web would lose" in (await pyswarm.run("plan", *FLAGS)).stderr
+    describe({"URL": "${VALUE:-}", "VALUE": ""})
+    assert "+ build for shop_web" in (await pyswarm.run("plan", *FLAGS)).stdout
 
 
 async def test_unset_variable_is_deployed_if_it_empties_nothing_or_has_a_default(pyswarm, cluster, project) -> None:

@@ -71,10 +71,14 @@ def _why_others_are_too_few(view: View, task: Task) -> str:
 
 
 def awaits_member(view: View, service: Service) -> bool:
-    """Return whether a member is missing only while it restarts, or while its volume is copied."""
+    """Return whether a member is missing only while it restarts, or while its volume is copied.
+
+    One that has failed several times in a row is not awaited, because it may need a repair.
+    """
     tasks = list(filter(is_live, view.tasks_of_service(service.id)))
     own = (volume for task in tasks for volume in volumes_of(view, service, task.slot))
-    return any(_is_restarting(view, task) for task in tasks) or any(map(_is_being_copied, own))
+    returning = (task for task in tasks if task.failures is None or task.failures.count <= 1)
+    return any(_is_restarting(view, task) for task in returning) or any(map(_is_being_copied, own))
 
 
 def why_volume_is_needed(view: View, volume: Volume) -> str:

@@ -1,5 +1,6 @@
 """Services with the label `pyswarm.quorum`."""
 
+import re
 from dataclasses import replace
 
 import pytest
@@ -35,6 +36,7 @@ from manager.notifications.causes import problems_in
 from manager.releases.backups import planned_backups
 from manager.releases.stopping import start_services, stop_services
 from manager.rules.conditions import serves
+from manager.rules.releases import newest_release, pending_backups
 from manager.storage.volumes import commands
 from pyswarm.daemon.metrics.cluster import LeaderCollector
 from tests.support.memory.quorums import NEEDED, Members, database
@@ -300,6 +302,34 @@ def test_release_backs_up_only_one_member_before_its_migration():
     assert backups() == ["data-1"]
     cluster.command(VolumeAction.UPDATE, "data-3", labels={BACKUP_ON_MIGRATION: "true"})
     assert backups() == ["data-3"]
+
+
+def test_release_does_not_wait_with_its_backup_for_a_member_that_keeps_crashing():
+    def deploy(image: str) -> None:
+        wanted = database(backup="offsite cron=@yearly")
+        task = replace(wanted.task, container=replace(wanted.task.container, image=image))
+        submit(cluster, request_for(replace(wanted, task=task, labels={**wanted.labels, STACK: "shop"})))
+        cluster.wait(1)
+
+    def crash() -> None:
+        cluster.report(cluster.member(3).id, TaskState.FAILED, exit_code=1)
+        cluster.wait(10)
+
+    first = database(backup="offsite cron=@yearly")
+    cluster = Members(replace(first, labels={**first.labels, STACK: "shop"}))
+    crash()
+    deploy("postgres:18")
+    release = newest_release(cluster.store, "shop")
+    assert pending_backups(release) == ["data-1"], "a single restart may soon be over"
+    crash()
+    way_out = f"{NEEDED}.*`pyswarm volume update data-1 --backup-on-migration false`"
+    assert re.search(way_out, release_of(cluster, release.number).cause.message)
+    with pytest.raises(FailedPrecondition, match=way_out):
+        deploy("postgres:18")
+    cluster.command(VolumeAction.UPDATE, "data-1", labels={BACKUP_ON_MIGRATION: "false"})
+    deploy("postgres:18")
+    cluster.follow()
+    assert cluster.member(3).spec.container.image == "postgres:18"
 
 
 def test_member_is_restored_only_while_the_service_is_stopped():

@@ -37,7 +37,7 @@ from manager.state.controller_runner import ControllerRunner
 from manager.state.store import Transaction, View
 from manager.storage.paths import advice
 from manager.storage.volumes import problems
-from manager.storage.volumes.problems import check_backup_targets
+from manager.storage.volumes.problems import check_backup_targets, check_complete_backups
 from manager.transactions import services
 
 
@@ -115,6 +115,7 @@ def dry_run(scratch: Scratch, service_id: str, spec: ServiceSpec, ids: IdSource)
     # No task gets healthy in the copy, so an ordered service would place only its first slot.
     services.create_service(tx, service_id, replace(spec, labels={**spec.labels, ORDERED: "false"}), scratch.now)
     check_backup_targets(tx, spec, None)
+    check_complete_backups(tx, spec, None)
     runner = ControllerRunner(new_controllers(ids, scratch.suspects.__contains__))
     wake_up = runner.run_turn(tx, tx.events_since(begin), scratch.now)
     while wake_up is not None and wake_up <= scratch.now:

@@ -10,7 +10,6 @@ from dataclasses import replace
 from core.clock import SECOND
 from core.errors import FailedPrecondition, PyswarmError
 from core.ids import IdSource
-from core.known_software import is_store
 from core.model import (
     BackupSnapshot,
     NodeState,
@@ -27,10 +26,11 @@ from core.model import (
 from core.settings import service as service_settings
 from core.settings.releases import Action
 from core.settings.volumes import BACKUP, BACKUP_BEFORE, BACKUP_MODE, BACKUP_ON_MIGRATION, BackupMode, settings_of
+from core.units import format_duration
 from manager.diagnosis.quorum import all_volumes
 from manager.rules import members
 from manager.rules.bindings import present, slots_with_unnamed, tasks_using, users_of
-from manager.rules.databases import holds_database
+from manager.rules.databases import is_database
 from manager.rules.mounts import Mounted, mounted_by, volumes_of_slot
 from manager.rules.nodes import is_lost
 from manager.rules.releases import count_of, unpacked
@@ -42,20 +42,23 @@ from manager.teams import policy
 
 RESTART_LIMIT = 300 * SECOND
 """How long (ns) a release waits for the tasks that its backup has stopped. It may be meant to fix these tasks."""
+RECENT = 900 * SECOND
+"""For how long (ns) after its end a backup counts for an update outside a release."""
 _PLAN_LABELS = (BACKUP, BACKUP_MODE, BACKUP_BEFORE)
 
 
 class BackupFailed(FailedPrecondition):
     def __init__(self, view: View, name: str, reason: str) -> None:
-        volume = view.named(Volume, name)
-        if volume is not None:
-            override = f"run `pyswarm volume update {name} --backup-on-migration false`"
-        else:
-            override = f"set the label {BACKUP_ON_MIGRATION} to false"
         super().__init__(
             f"cannot back up volume {name} before the release: {reason.rstrip('.')}. "
-            f"To deploy without this backup, {override}"
+            f"To deploy without this backup, {_opt_out(view, name)}"
         )
+
+
+def _opt_out(view: View, name: str) -> str:
+    if view.named(Volume, name) is None:
+        return f"set the label {BACKUP_ON_MIGRATION} to false"
+    return f"run `pyswarm volume update {name} --backup-on-migration false`"
 
 
 def planned_backups(
@@ -76,9 +79,32 @@ def planned_backups(
 
 def _is_database_with_new_image(view: View, spec: ServiceSpec) -> bool:
     service, container = view.service_by_name(spec.name), spec.task.container
-    if service is None or service.spec.task.container.image == container.image:
-        return False
-    return is_store(container.image, ()) or any(holds_database(container, mount.target) for mount in container.mounts)
+    return service is not None and service.spec.task.container.image != container.image and is_database(container)
+
+
+def check_recent_backups(view: View, spec: ServiceSpec, now: int) -> None:
+    """Raise FailedPrecondition if an update outside a release lacks a backup that a release would make first.
+
+    Such an update cannot wait: once its spec is stored, each task that ends gets a successor with the new image.
+    """
+    changed = [ReleasedService(spec.name, Action.UPDATE)]
+    for backup in planned_backups(view, changed, {spec.name: spec}, is_rollback=False):
+        name = backup.volume
+        volume = view.named(Volume, name)
+        if volume is not None and _has_recent_backup(volume, now):
+            continue
+        remedy = "set up its backups in an update of their own"
+        if volume is not None and settings_of(volume.labels).backup is not None:
+            remedy = f"run `pyswarm volume backup {name}`"
+        raise FailedPrecondition(
+            f"{spec.name} would get a new image, but volume {name} has no backup of the last "
+            f"{format_duration(RECENT)}: first {remedy}. To update without one, {_opt_out(view, name)}"
+        )
+
+
+def _has_recent_backup(volume: Volume, now: int) -> bool:
+    has_snapshot = any(snapshot.tag == volume.data_tag for snapshot in volume.own_snapshots)
+    return has_snapshot and not volume.backup.error and now < volume.backup.finished_at + RECENT
 
 
 def _labels_by_volume(view: View, specs: Iterable[ServiceSpec]) -> dict[str, dict[str, str]]:

@@ -3,7 +3,7 @@
 from pathlib import PurePosixPath
 from posixpath import normpath
 
-from core.known_software import FOLDER_VARIABLES, is_data_directory
+from core.known_software import FOLDER_VARIABLES, is_data_directory, is_store
 from core.model import ContainerSpec, MountType
 
 
@@ -18,6 +18,11 @@ def holds_database(container: ContainerSpec, target: str) -> bool:
     parents = [PurePosixPath(mount.target) for mount in container.mounts if directory.is_relative_to(mount.target)]
     innermost = max(parents, default=None)
     return innermost == PurePosixPath(target)
+
+
+def is_database(container: ContainerSpec) -> bool:
+    """Return whether the image or a mount is that of a well-known database or queue."""
+    return is_store(container.image, ()) or any(holds_database(container, mount.target) for mount in container.mounts)
 
 
 def shares_database_volume(container: ContainerSpec) -> bool:

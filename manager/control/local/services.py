@@ -19,10 +19,11 @@ from manager.control.local.routing import RoutingCalls
 from manager.control.names import name_for
 from manager.diagnosis.counts import TaskCounts
 from manager.images import catalog
+from manager.releases.backups import check_recent_backups
 from manager.routing import router_commands
 from manager.state.lookup import find_service
-from manager.state.store import View
-from manager.storage.volumes.problems import check_backup_targets
+from manager.state.store import Transaction, View
+from manager.storage.volumes.problems import check_backup_targets, check_complete_backups
 from manager.teams import policy
 from manager.transactions import services
 from manager.transactions.canary_checks import promote_service
@@ -64,9 +65,7 @@ class ServiceCalls(ObjectCalls, RoutingCalls):
         validate_service_spec(spec)
         await self._check_first_route(spec, current)
         now = self._clock.now()
-        await self._replicator.update(
-            lambda tx: services.update_service(tx, service_id, version, _checked(tx, spec), now, by)
-        )
+        await self._replicator.update(lambda tx: _update(tx, service_id, version, spec, now, by))
         return self._written(Service, service_id)
 
     async def rollback_service(self, service_id: str, version: int, by: str = "") -> Service:
@@ -111,8 +110,18 @@ def _with_name(spec: ServiceSpec, service_id: str) -> ServiceSpec:
     return spec
 
 
+def _update(tx: Transaction, service_id: str, version: int, spec: ServiceSpec, now: int, by: str) -> None:
+    spec = _checked(tx, spec)
+    current = tx.service(service_id)
+    if current is not None and (current.spec.name, current.meta.version) == (spec.name, version):  # else it fails below
+        check_recent_backups(tx, spec, now)
+    services.update_service(tx, service_id, version, spec, now, by)
+
+
 def _checked(view: View, spec: ServiceSpec) -> ServiceSpec:
     """Return `spec` with its image's digest. The policy comes first, so that no error shows what exists."""
     policy.check_service(view, spec)
-    check_backup_targets(view, spec, view.service_by_name(spec.name))
+    current = view.service_by_name(spec.name)
+    check_backup_targets(view, spec, current)
+    check_complete_backups(view, spec, current)
     return catalog.with_pinned_image(view, spec)

@@ -46,7 +46,7 @@ from manager.rules.teams import keeps_credentials
 from manager.scheduler.memory import MemoryUse
 from manager.state.store import View
 from manager.storage.migrations import replaced_volumes
-from manager.storage.volumes.problems import check_backup_targets
+from manager.storage.volumes.problems import check_backup_targets, check_complete_backups
 from manager.transactions.networks import with_network_ids
 from manager.validation import validate_service_spec
 
@@ -291,6 +291,7 @@ def _as_stored(view: View, spec: ServiceSpec, service: Service | None) -> Servic
     spec = replace(spec, task=replace(spec.task, container=container))
     validate_service_spec(spec)
     check_backup_targets(view, spec, service)
+    check_complete_backups(view, spec, None)  # the files must say it, also if the service is deployed so
     spec = with_kept_replicas(with_route_ports(with_network_ids(view, with_pinned_image(view, spec)), current), current)
     if current is not None and spec.mode is current.mode and settings_of(spec).sidecar:
         # Clients see the numbers of the main service.

@@ -21,15 +21,25 @@ from core.model import (
 )
 from core.model.volumes import LATEST, STANDBY
 from core.settings.unnamed_volumes import is_unnamed
-from core.settings.volumes import RESTIC, RSYNC, check_labels, check_name, is_name, parse_min_keep, settings_of
+from core.settings.volumes import (
+    BACKUP,
+    BACKUP_MODE,
+    RESTIC,
+    RSYNC,
+    check_labels,
+    check_name,
+    is_name,
+    parse_min_keep,
+    settings_of,
+)
 from manager.rules import members
-from manager.rules.bindings import claimants, policy_of, present, tasks_using, users_of
+from manager.rules.bindings import claimants, policy_of, present, slots_using, tasks_using, users_of
 from manager.rules.nodes import follows_orders, hostname_of, is_usable
 from manager.rules.tasks import is_dead, is_live
 from manager.rules.teams import team_of
 from manager.state.store import Transaction, View, lookup
 from manager.storage.target_secrets import check_credentials
-from manager.storage.volumes import advice, homes, partners, runs, transfers
+from manager.storage.volumes import advice, homes, partners, problems, runs, transfers
 
 _MAX_LABELS = 16_000
 _SNAPSHOT_ID = re.compile(r"[0-9a-f]{4,64}")
@@ -123,6 +133,17 @@ def _update(tx: Transaction, request: _Request) -> None:
     if given.standby is not None and given.standby.node and lookup(tx, Node, given.standby.node).id == volume.node_id:
         raise InvalidArgument(f"{given.standby.node} is the volume's home: choose another node for the standby copy")
     tx.update(replace(volume, spec=spec))
+    if given.backup is not None:
+        _share_plan(tx, replace(volume, spec=spec))
+
+
+def _share_plan(tx: Transaction, volume: Volume) -> None:
+    """Give the volume's backup plan and mode to the volumes of the same database that would be left out."""
+    plan = {key: value for key, value in volume.labels.items() if key in (BACKUP, BACKUP_MODE)}
+    for service, slot, _ in list(slots_using(tx, volume.spec.name)):
+        for name in problems.left_out_of_backups(tx, service, slot):
+            if (other := tx.named(Volume, name)) is not None:
+                tx.change(other, spec=replace(other.spec, labels={**other.spec.labels, **plan}))
 
 
 def _adopt(tx: Transaction, request: _Request) -> None:

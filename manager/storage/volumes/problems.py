@@ -21,9 +21,10 @@ from core.model import (
     TransferStep,
     Volume,
     VolumeRuns,
+    VolumeSpec,
     VolumeTransfer,
 )
-from core.settings.volumes import SHARING, BackupMode, Policy, Sharing, own_labels, settings_of
+from core.settings.volumes import BACKUP, SHARING, BackupMode, Policy, Sharing, own_labels, settings_of
 from core.units import format_size
 from manager.rules.bindings import (
     Binding,
@@ -39,13 +40,14 @@ from manager.rules.bindings import (
     size_of,
     users_of,
 )
+from manager.rules.databases import is_database
 from manager.rules.mounts import Mounted, has_named_volumes, mounted_by, volumes_of_slot
 from manager.rules.nodes import hostname_of, is_silent, name_of_node
 from manager.rules.tasks import is_live
 from manager.state.store import View
 from manager.storage.volumes import advice, homes, partners, recovery, transfers
 from manager.storage.volumes.placement import WAITS
-from manager.storage.volumes.runs import Plan, is_overdue, why_no_target
+from manager.storage.volumes.runs import Plan, default_backup, is_overdue, why_no_target
 from manager.storage.volumes.transfers import FAILURE_SHOWN
 
 _OTHER_CLUSTER_SHOWN = 48 * 3600 * SECOND
@@ -343,6 +345,36 @@ def check_backup_targets(view: View, spec: ServiceSpec, current: Service | None)
     for name, target in sorted(_backup_targets(view, Service(spec=spec)) - known):
         if reason := why_no_target(view, target):
             raise FailedPrecondition(f"volume {name} would get no backups, because {reason}")
+
+
+def check_complete_backups(view: View, spec: ServiceSpec, current: Service | None) -> None:
+    """Raise FailedPrecondition if a database's backups would leave out one of its volumes, unless `current` does so."""
+    left_out = left_out_of_backups(view, Service(spec=spec))
+    if left_out and (current is None or left_out != left_out_of_backups(view, current)):
+        raise FailedPrecondition(
+            f"the backups of {spec.name} would leave out {', '.join(left_out)}, so a restore could damage the "
+            f"database: give each of its volumes the same {BACKUP} and mode, or `off` if it needs none"
+        )
+
+
+def left_out_of_backups(view: View, service: Service, slot: int = 1) -> list[str]:
+    """Return the names of a database's volumes without a plan or `off`, if its backups pause it for another one.
+
+    A backup in the mode `live` is that of a dump. Caches and copies of a project's files do not count.
+    """
+    if not is_database(service.spec.task.container):
+        return []
+    has_backups, left_out = False, []
+    for mounted in volumes_of_slot(view, service, slot):
+        stored = view.named(Volume, mounted.name) or Volume(spec=VolumeSpec(mounted.name))
+        volume = replace(stored, mount_labels=mounted.labels)
+        labels = replace(volume, default_backup=default_backup(view, volume)).labels
+        if mounted.is_read_only or mounted.options != "" or policy_of(view, labels) is Policy.ANY:
+            continue
+        has_backups |= partners.backup_terms(settings_of(labels)) is not None
+        if BACKUP not in labels and CONTENT_LABEL not in labels:
+            left_out.append(mounted.name)
+    return sorted(left_out) if has_backups else []
 
 
 def _backup_targets(view: View, service: Service) -> set[tuple[str, str]]:

@@ -97,7 +97,7 @@ def _schedule_of(plan: Plan) -> Schedule | None:
 
 def with_backups(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[Volume, int | None]:
     """Return the volume after the next step of its backups, and when (ns) the next backup is due."""
-    if (default := _default_backup(view, volume)) != volume.default_backup:
+    if (default := default_backup(view, volume)) != volume.default_backup:
         return replace(volume, default_backup=default), None  # its partners get the plan too before a backup starts
     plan, runs = settings_of(volume.labels).backup, volume.backup
     if plan is None or not volume.has_data or volume.removed:
@@ -129,7 +129,7 @@ def with_backups(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
     return replace(volume, backup=runs), due
 
 
-def _default_backup(view: View, volume: Volume) -> str:
+def default_backup(view: View, volume: Volume) -> str:
     """Return the cluster's plan, unless the volume is a cache, or its team may not use the target."""
     text = view.cluster.spec.backup if view.cluster is not None else ""
     plan = parse_backup(text) if text else None

@@ -13,6 +13,7 @@ import click
 from core.clock import SECOND
 from core.errors import FailedPrecondition, PyswarmError
 from core.model.tunnels import DECLINING_LABEL
+from core.settings.volumes import BACKUP
 from core.versions import FORMER_AVAILABILITY, FORMER_HEARTBEAT, order_of
 from pyswarm.cli.cluster.encryption import convert_networks
 from pyswarm.cli.cluster.options import packages_option
@@ -28,6 +29,7 @@ from pyswarm.client.hosts.install import check_upgradable, package_for, read_pac
 from pyswarm.client.hosts.node_host import NodeHost
 from pyswarm.client.retry import wait_until
 from pyswarm.client.ssh.address import parse_address
+from pyswarm.client.volumes import VOLUMES
 from pyswarm.common import api
 
 _SLOW_HEARTBEAT = 20 * SECOND
@@ -96,6 +98,8 @@ def upgrade(
             decline_encryption(client, by_name[0]["ID"])
         _install(targets, version)
         client = _restart(targets, version, logins)
+        if any(target.is_manager and target.running != version for target in targets):
+            report_covered_volumes(client)
 
         reboots = Reboots(ctx, client, version, reboot_delay / SECOND)
         _finish_reboots(targets, reboots, reboots_all=reboot)
@@ -103,6 +107,14 @@ def upgrade(
     print_text(f"{'These' if len(chosen) < len(nodes) else 'All'} nodes run pyswarm {version}.")
     if left_out := _left_outdated(nodes, chosen, version):
         print_text(f"Still to upgrade: {', '.join(left_out)}. While such a node is up, most deployments wait for it.")
+
+
+def report_covered_volumes(client: Client) -> None:
+    """Name the volumes that have backups only by the cluster's plan."""
+    planned = (volume for volume in client.get(VOLUMES) if "Backup" in volume and volume["Backup"]["Every"])
+    if names := sorted(volume["Name"] for volume in planned if BACKUP not in volume["Labels"]):
+        advice = "To leave one out, run `pyswarm volume update --backup off NAME`."
+        print_text(f"The cluster's backup plan covers these volumes: {', '.join(names)}. {advice}", err=True)
 
 
 @dataclass(frozen=True)

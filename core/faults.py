@@ -47,8 +47,7 @@ async def keep_running(name: str, run: Part) -> None:
     while True:
         started_at = now()
         try:
-            # A new task for each call: before Python 3.13, a failed TaskGroup can leave its task marked as cancelled.
-            return await asyncio.ensure_future(run())
+            return await run()
         except asyncio.CancelledError:
             if task.cancelling():
                 raise

@@ -18,7 +18,6 @@ def count_instructions(call: Callable[[], object]) -> Counter[str]:
             found[frame.f_code.co_qualname] += 1
         return trace
 
-    sys._getframe().f_trace_opcodes = True  # Python 3.12 reports opcodes only if a frame has asked before `settrace`
     before = sys.gettrace()
     sys.settrace(trace)
     try:

@@ -32,5 +32,5 @@ class WarpLoop(asyncio.SelectorEventLoop):
         return self._warp.skipped
 
     async def shutdown_default_executor(self, timeout: float | None = None) -> None:
-        """Wait for the threads without the timeout of Python 3.12 and later, to which the clock would jump."""
+        """Wait for the threads without a timeout, to which the clock would jump."""
         await super().shutdown_default_executor()

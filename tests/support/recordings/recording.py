@@ -35,7 +35,6 @@ class Recording:
 
     def unpack(self, folder: Path) -> None:
         with tarfile.open(self._archive) as archive:
-            archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Debian 12's Python has no filters
             archive.extractall(folder)
 
     def save(self, shown: Shown, files: dict[str, Path]) -> None:

@@ -5,7 +5,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from email.utils import parsedate_to_datetime
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from typing import Any, NamedTuple
 
 import certifi
@@ -98,7 +98,6 @@ class Authority:
         self._network.session.hooks["response"].append(self._note)
         if account_url:
             self._network.account = messages.RegistrationResource(uri=account_url, body=messages.Registration())
-        self._connected: client.ClientV2 | None = None
         self._status = 0
         self.retry_after = 0.0
         """The seconds that the latest response asks to wait."""
@@ -192,14 +191,11 @@ class Authority:
             when, again = self._client.renewal_time(chain)
             return int(when.timestamp() * SECOND) if when else 0, again.timestamp() - time.time()
 
-    @property
+    @cached_property
     def _client(self) -> client.ClientV2:
-        # In Python 3.11, `cached_property` has one lock for all instances, which a hanging request would hold.
-        if self._connected is None:
-            self._network.session.mount("https://", _Adapter(_context_for(self._roots)))
-            directory = client.ClientV2.get_directory(self._directory, self._network)
-            self._connected = client.ClientV2(directory, self._network)
-        return self._connected
+        self._network.session.mount("https://", _Adapter(_context_for(self._roots)))
+        directory = client.ClientV2.get_directory(self._directory, self._network)
+        return client.ClientV2(directory, self._network)
 
     def _post(self, url: str, body: Any = None, attempts: int = _NONCE_ATTEMPTS) -> requests.Response:
         try:

@@ -15,14 +15,12 @@ from dataclasses import dataclass
 from multiprocessing import parent_process
 from pathlib import Path
 from threading import Thread
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import Any, NoReturn
 
 from core.errors import PyswarmError
 from tests.support.raft.disks import Disk, Platter
 from tests.support.system.namespaces import enter
-
-if TYPE_CHECKING:
-    from raft import RaftNode
+lazy from raft import RaftNode
 
 LINE_LIMIT = 64 << 20
 _CHUNK = 1 << 20

@@ -3,7 +3,6 @@
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 from core.clock import SECOND
 from core.codec import unpack_tasks
@@ -19,9 +18,7 @@ from tests.support.cluster_sim.volume_agent import VolumeAgent
 from tests.support.memory.small_cluster import Writer
 from worker.executor.machine import Call, Observed, Step, failed, next_step, succeeded, updated
 from worker.volumes.interfaces import VolumeError
-
-if TYPE_CHECKING:
-    from tests.support.cluster_sim.world import World
+lazy from tests.support.cluster_sim.world import World
 
 ENGINE_TIME_OUT = 15 * SECOND
 """A node without a working engine is down after this time (ns)."""

@@ -1,7 +1,6 @@
 """A simulated node with a store of blobs. It follows the dispatcher's real orders."""
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 from core.clock import SECOND
 from core.codec import encode, unpack_tasks
@@ -13,9 +12,7 @@ from proto import dispatcher_pb2 as pb
 from tests.support.cluster_sim.agent import HeldTask, SimAgent
 from tests.support.memory.small_cluster import Writer
 from worker.executor.machine import Call, Step
-
-if TYPE_CHECKING:
-    from tests.support.cluster_sim.world import World
+lazy from tests.support.cluster_sim.world import World
 
 MAX_COPY_TIME = 4 * SECOND
 

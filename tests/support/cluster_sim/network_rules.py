@@ -6,17 +6,14 @@ from dataclasses import dataclass
 from functools import cache
 from ipaddress import ip_interface, ip_network
 from itertools import combinations
-from typing import TYPE_CHECKING
 
 from core.model import NetworkPeer, NodeState, Task, TaskState
 from core.settings.network_options import is_encrypted
 from manager.networks.acks import LIMIT
 from manager.state.store import Event, EventKind
 from tests.support.cluster_sim.tunnels import check_tunnels
-
-if TYPE_CHECKING:
-    from tests.support.cluster_sim.agent import SimAgent
-    from tests.support.cluster_sim.world import World
+lazy from tests.support.cluster_sim.agent import SimAgent
+lazy from tests.support.cluster_sim.world import World
 
 # Each check needs the same addresses again. Parsing them takes long.
 _network, _interface = cache(ip_network), cache(ip_interface)

@@ -3,7 +3,6 @@
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 from core.clock import MILLISECOND, SECOND
 from core.codec import load
@@ -14,9 +13,7 @@ from tests.support.cluster_sim.tunnels import NodeKeys, allow_switch, store_repo
 from tests.support.fakes.feeds import term_without_writes
 from worker.network.state import KnownNetwork
 from worker.network.tunnel.plan import nodes_to_check
-
-if TYPE_CHECKING:
-    from tests.support.cluster_sim.world import World
+lazy from tests.support.cluster_sim.world import World
 
 SLOW_UPDATES = 0.05
 """The share of slow updates. A node takes several seconds to apply a slow update."""

@@ -1,7 +1,6 @@
 """The WireGuard keys of a simulated node, and the rules for their rotation."""
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 from core.model import NetworkPeer, NodeState, TaskState
 from core.model.tunnels import KEY_SIZE, Tunnel, TunnelReport
@@ -9,9 +8,7 @@ from core.settings.network_options import is_encrypted
 from manager.allocator.tunnels import check_report, with_report, with_switch
 from manager.dispatcher.nodes import update
 from manager.state.store import Transaction
-
-if TYPE_CHECKING:
-    from tests.support.cluster_sim.world import World
+lazy from tests.support.cluster_sim.world import World
 
 
 class NodeKeys:

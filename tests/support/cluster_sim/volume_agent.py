@@ -2,7 +2,6 @@
 
 from collections import Counter
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
 
 from core.clock import MILLISECOND
 from core.model import (
@@ -26,10 +25,8 @@ from tests.support.cluster_sim.disk import Disk, Folder
 from worker.volumes import rules
 from worker.volumes.interfaces import VolumeError
 from worker.volumes.rules import Marker, Step
-
-if TYPE_CHECKING:
-    from tests.support.cluster_sim.agent import SimAgent
-    from tests.support.cluster_sim.world import World
+lazy from tests.support.cluster_sim.agent import SimAgent
+lazy from tests.support.cluster_sim.world import World
 
 CHECK_TIME = 300 * MILLISECOND
 """The longest time until the node follows new orders, or notices a change."""

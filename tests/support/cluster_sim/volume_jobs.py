@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
 
 from core.clock import SECOND
 from core.model import BackupSnapshot, CopyKind, VolumeJob, VolumeJobKind, VolumeJobStatus
@@ -10,9 +9,7 @@ from core.model.volumes import INCOMING, LATEST, STANDBY
 from core.settings.volumes import BackupMode, settings_of
 from worker.volumes.interfaces import VolumeError
 from worker.volumes.rules import Copy, Marker, is_wanted
-
-if TYPE_CHECKING:
-    from tests.support.cluster_sim.volume_agent import VolumeAgent
+lazy from tests.support.cluster_sim.volume_agent import VolumeAgent
 
 FAILURE_RATE = 0.06
 """The share of a job's steps that fail, as on a full disk."""

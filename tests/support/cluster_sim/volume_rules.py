@@ -7,7 +7,6 @@ A container writes and acknowledges a row when it starts, when it stops, and aft
 from collections import Counter
 from dataclasses import dataclass, field
 from itertools import count
-from typing import TYPE_CHECKING
 
 from core.clock import SECOND
 from core.model import Availability, BackupTarget, Node, Task, TaskState, TransferStep, Volume, VolumeJob, VolumeJobKind
@@ -23,9 +22,7 @@ from tests.support.cluster_sim.volume_agent import VolumeAgent, names_of
 from tests.support.cluster_sim.volume_jobs import location
 from tests.support.memory.small_cluster import Writer
 from worker.volumes.rules import Marker
-
-if TYPE_CHECKING:
-    from tests.support.cluster_sim.world import World
+lazy from tests.support.cluster_sim.world import World
 
 SOMETIMES_BOUND = "cache"
 """The only volume whose users give it settings with which it is not bound. So its tasks may start without its rows."""

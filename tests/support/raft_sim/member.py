@@ -1,16 +1,12 @@
 """A simulated Raft member, with the state and actions that scenarios use."""
 
-from typing import TYPE_CHECKING
-
 from core.clock import SECOND
 from core.ids import base36
 from raft.algorithm.events import ProposeChange, Status, TransferLeadership
 from raft.membership import Change, Peer
 from tests.support.raft_sim.machine import append
 from tests.support.raft_sim.process import Process
-
-if TYPE_CHECKING:
-    from tests.support.raft_sim.world import World
+lazy from tests.support.raft_sim.world import World
 
 
 class Member(Process):

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from contextvars import copy_context
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from core.errors import PyswarmError, Unavailable, UnknownOutcome
 from core.ids import base36
@@ -17,9 +17,7 @@ from raft.storage.errors import StorageFailed
 from tests.support.raft_sim.disk import Crash, Disk
 from tests.support.raft_sim.machine import Lists
 from tests.support.raft_sim.replacements import RUNNING, SimulatedLinks, SimulatedThread, as_stream
-
-if TYPE_CHECKING:
-    from tests.support.raft_sim.world import World
+lazy from tests.support.raft_sim.world import World
 
 CLUSTER = base36(7, 25)
 _FAR_FUTURE = 1e6

@@ -4,7 +4,7 @@ import asyncio
 import math
 from collections.abc import AsyncIterator, Callable
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from proto import raft_pb2 as pb
 from raft.algorithm.algorithm import Algorithm
@@ -16,9 +16,7 @@ from raft.thread import Mailbox
 from raft.transport import snapshots as wire
 from tests.support.raft_sim.disk import Crash
 from tests.support.raft_sim.loop import Handle, SimulatedLoop
-
-if TYPE_CHECKING:
-    from tests.support.raft_sim.process import Process
+lazy from tests.support.raft_sim.process import Process
 
 RUNNING: ContextVar[Process] = ContextVar("RUNNING")
 """The simulated process that the current code belongs to."""

@@ -3,7 +3,7 @@
 import copy
 import zlib
 from contextvars import copy_context
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pysyncobj.pickle
 from pysyncobj import FAIL_REASON, SyncObj, SyncObjConf, replicated
@@ -15,9 +15,7 @@ from pysyncobj.transport import Transport
 from core.clock import SECOND
 from core.ids import base36
 from tests.support.raft_sim.disk import Crash
-
-if TYPE_CHECKING:
-    from tests.support.raft_sim.world import World
+lazy from tests.support.raft_sim.world import World
 
 UNHOOKED = {"createJournal": createJournal, "Serializer": Serializer, "pickle": pysyncobj.pickle}
 """pysyncobj's own versions of the objects that pyswarm replaces, by name."""

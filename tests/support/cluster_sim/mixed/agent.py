@@ -1,7 +1,6 @@
 """A simulated node that keeps its images, checks readiness, and runs the stack's programs."""
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from core.clock import MILLISECOND, SECOND
 from core.model import NodeDescription, Readiness, ReadyState, Task, TaskState, TaskStatus
@@ -22,9 +21,7 @@ from tests.support.cluster_sim.mixed.specs import (
     image_of,
 )
 from worker.executor.machine import Call, Step, checked
-
-if TYPE_CHECKING:
-    from tests.support.cluster_sim.mixed.world import MixedWorld
+lazy from tests.support.cluster_sim.mixed.world import MixedWorld
 
 
 class MixedAgent(SimAgent):

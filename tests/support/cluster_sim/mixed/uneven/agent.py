@@ -2,7 +2,6 @@
 
 from collections.abc import Collection
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from core.clock import MILLISECOND, SECOND, SteadyClock
 from core.model import NodeDescription, NodeReport, Platform, Task, TaskState, TaskStatus
@@ -15,9 +14,7 @@ from tests.support.cluster_sim.mixed.uneven.networks import PlannedNetworks
 from tests.support.cluster_sim.mixed.uneven.volumes import ExpiringVolumes
 from worker.executor.machine import Call, Step
 from worker.network.node import RETRY_PERIOD
-
-if TYPE_CHECKING:
-    from tests.support.cluster_sim.mixed.uneven.world import UnevenWorld
+lazy from tests.support.cluster_sim.mixed.uneven.world import UnevenWorld
 
 _ARM_CHANCE = 0.3
 """The first node is never one."""

@@ -7,7 +7,6 @@ from dataclasses import replace
 from functools import partial
 from random import Random
 from types import SimpleNamespace
-from typing import TYPE_CHECKING
 
 from core.clock import SECOND
 from core.errors import Unavailable
@@ -23,10 +22,8 @@ from pyswarm.daemon.node.renewal import Renewer
 from tests.support.cluster_sim.mixed.specs import DAY
 from tests.support.memory.small_cluster import Writer
 from tests.support.raft_sim.loop import SimulatedLoop
-
-if TYPE_CHECKING:
-    from tests.support.cluster_sim.mixed.uneven.agent import UnevenAgent
-    from tests.support.cluster_sim.mixed.uneven.world import UnevenWorld
+lazy from tests.support.cluster_sim.mixed.uneven.agent import UnevenAgent
+lazy from tests.support.cluster_sim.mixed.uneven.world import UnevenWorld
 
 _PERIOD = 5
 """The seconds for which the renewals run at a time."""

@@ -2,7 +2,6 @@
 
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 from core.clock import SECOND
 from manager.dispatcher.clock_feed import ClockFeed
@@ -14,10 +13,8 @@ from tests.support.cluster_sim.networks import SimClock
 from tests.support.fakes.feeds import term_without_writes
 from tests.support.memory.small_cluster import Writer
 from worker.feeds.clock import ClockFollower
-
-if TYPE_CHECKING:
-    from tests.support.cluster_sim.mixed.uneven.agent import UnevenAgent
-    from tests.support.cluster_sim.mixed.uneven.world import UnevenWorld
+lazy from tests.support.cluster_sim.mixed.uneven.agent import UnevenAgent
+lazy from tests.support.cluster_sim.mixed.uneven.world import UnevenWorld
 
 _PERIOD = 2 * SECOND
 """The time between two checks of the leader's clock, and between two heartbeats with a node's clocks."""

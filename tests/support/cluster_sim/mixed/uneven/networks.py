@@ -1,7 +1,6 @@
 """The product's state and plan of a node's networks, and a model of the kernel that carries the plan out."""
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from core.model import NetworkUpdate, Task
 from tests.support.cluster_sim.mixed.uneven.probes import Probes
@@ -9,10 +8,8 @@ from tests.support.cluster_sim.networks import HeldNetworks
 from worker.network.peers.steering import avoiding
 from worker.network.plan import NodeLink, device_name, plan, without_unusable_peers
 from worker.network.state import Networks, merged
-
-if TYPE_CHECKING:
-    from tests.support.cluster_sim.mixed.uneven.agent import UnevenAgent
-    from tests.support.cluster_sim.mixed.uneven.world import UnevenWorld
+lazy from tests.support.cluster_sim.mixed.uneven.agent import UnevenAgent
+lazy from tests.support.cluster_sim.mixed.uneven.world import UnevenWorld
 
 
 class PlannedNetworks(HeldNetworks):

@@ -2,7 +2,6 @@
 
 from collections.abc import Sequence
 from functools import partial
-from typing import TYPE_CHECKING
 
 from core.clock import SECOND
 from core.model import TaskState
@@ -13,10 +12,8 @@ from worker.network.peers.steering import Unusable, alternatives, tasks_on
 from worker.network.peers.tracker import Peers, Target
 from worker.network.plan import mac_of
 from worker.network.state import Networks
-
-if TYPE_CHECKING:
-    from tests.support.cluster_sim.mixed.uneven.agent import UnevenAgent
-    from tests.support.cluster_sim.mixed.uneven.world import UnevenWorld
+lazy from tests.support.cluster_sim.mixed.uneven.agent import UnevenAgent
+lazy from tests.support.cluster_sim.mixed.uneven.world import UnevenWorld
 
 _MTU = 1450
 

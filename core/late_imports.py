@@ -1,10 +1,15 @@
-"""Imports modules that a process does not need at its start."""
+"""Imports modules that a process does not need at its start.
+
+A `lazy import` runs at the first use of its name, and would block the event loop meanwhile. So the daemon awaits
+`import_late` before that use.
+"""
 
 import asyncio
 import sys
+from collections.abc import Collection
 from concurrent.futures import ThreadPoolExecutor
 from importlib import import_module
-from types import ModuleType
+from types import LazyImportType, ModuleType
 
 from core.errors import Unavailable
 
@@ -25,13 +30,18 @@ async def import_late(module: str) -> ModuleType:
         ) from error
 
 
-def resolve_lazy_imports() -> None:
-    """Run the lazy imports of all loaded modules, and of the modules that these load."""
-    visited: set[str] = set()
+def resolve_lazy_imports(module: ModuleType) -> None:
+    """Run the lazy imports of a module."""
+    for name, value in list(vars(module).items()):
+        if type(value) is LazyImportType:
+            getattr(module, name)
+
+
+def resolve_all_lazy_imports(skipped: Collection[str] = ()) -> None:
+    """Run the lazy imports of all loaded modules, and of the modules that these load, except in `skipped`."""
+    visited = set(skipped)
     while names := sys.modules.keys() - visited:
         for name in names:
-            module = sys.modules[name]
-            for key, value in list(getattr(module, "__dict__", {}).items()):
-                if type(value).__name__ == "lazy_import":
-                    getattr(module, key)
+            if isinstance(module := sys.modules[name], ModuleType):
+                resolve_lazy_imports(module)
         visited |= names

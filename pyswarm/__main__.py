@@ -1,17 +1,33 @@
 """The command `pyswarm`."""
 
 import gc
+import sys
 from typing import NoReturn
 
+from pyswarm_orchestrator import PACKAGES
+lazy from pyswarm.cli.main import main as run
+
 _COLLECTION_THRESHOLD = 200_000
+_LAZY_IMPORTERS = {*PACKAGES, "click", *sys.stdlib_module_names} - {"proto"}
+"""The packages whose imports are lazy. Generated code and other libraries may import a module for its side effect."""
+
+
+def use_lazy_imports() -> None:
+    """Load each module only at the first use of one of its names. A command needs less than half of its imports."""
+    sys.set_lazy_imports_filter(_is_lazy)
+    sys.set_lazy_imports("all")
+
+
+def _is_lazy(importer: str | None, _imported: str, _names: tuple[str, ...] | None) -> bool:
+    return (importer or "").partition(".")[0] in _LAZY_IMPORTERS
 
 
 def main() -> NoReturn:
     """Run the command, and exit with its exit code."""
     # Garbage collections during the imports and at the exit would take a fifth of the time of a short command.
     gc.set_threshold(_COLLECTION_THRESHOLD)
-    from pyswarm.cli.main import main as run
-
+    if "daemon" not in sys.argv:  # a lazy import would block the daemon's event loop
+        use_lazy_imports()
     try:
         run()
     finally:

@@ -1,12 +1,10 @@
 """Image names, and the names and tickets of the images that the cluster stores."""
 
+import hmac
 import re
-from typing import TYPE_CHECKING
 
 from core.errors import InvalidArgument
-
-if TYPE_CHECKING:  # commands start faster without the model
-    from core.model import ImageSpec, TaskSpec
+lazy from core.model import ImageSpec, TaskSpec
 
 DOCKER_HUB = "docker.io"
 CLUSTER_REGISTRY = "pyswarm.invalid"
@@ -123,8 +121,6 @@ def images_of(spec: TaskSpec) -> list[str]:
 
 def ticket_for(key: bytes, node_id: str) -> str:
     """Return the ticket with which this node may fetch the blobs of the image that has this key."""
-    import hmac  # commands start faster without OpenSSL's hashes
-
     return hmac.new(key, node_id.encode(), "sha256").hexdigest()
 
 

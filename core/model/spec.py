@@ -5,7 +5,7 @@ Do not replace it by the default, because the API returns a spec as it was sent.
 """
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from core.host_addresses import with_address
 from core.model.container import ContainerSpec
@@ -89,8 +89,7 @@ class _Labelled:
     """Has the cache of `core.settings.service.settings_of`. It is no field, so it is not compared, copied or stored."""
 
     __slots__ = ("parsed_labels",)
-    if TYPE_CHECKING:
-        parsed_labels: Any
+    parsed_labels: Any
 
 
 @dataclass(frozen=True, slots=True)

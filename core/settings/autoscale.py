@@ -4,15 +4,13 @@ import re
 from contextlib import suppress
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from core.clock import SECOND
 from core.errors import InvalidArgument
 from core.settings.label_families import Family, InvalidLabel, duration, invalid, setting
 from core.units import format_size, parse_size
-
-if TYPE_CHECKING:  # commands start faster without the model
-    from core.model.autoscale import Load
+lazy from core.model.autoscale import Load
 
 LABEL = "pyswarm.autoscale"
 DOWN_AFTER = f"{LABEL}.down-after"

@@ -4,13 +4,10 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from itertools import pairwise
-from typing import TYPE_CHECKING
 
 from core.errors import InvalidArgument
 from core.settings.label_families import Family, duration, invalid, quoted, setting
-
-if TYPE_CHECKING:  # commands start faster without the model
-    from core.model import Service
+lazy from core.model import Service
 
 PREFIX = "pyswarm.canary."
 MIN_REQUESTS = 100

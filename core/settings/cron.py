@@ -5,15 +5,12 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from enum import StrEnum
 from functools import partial
-from typing import TYPE_CHECKING
 
 from core.clock import SECOND
 from core.errors import InvalidArgument
+from core.settings.cron_times import Schedule, parse_schedule, parse_zone
 from core.settings.label_families import Family, InvalidLabel, boolean, duration, invalid, setting
-
-if TYPE_CHECKING:
-    from core.model import Service
-    from core.settings.cron_times import Schedule
+lazy from core.model import Service
 
 CRON = "pyswarm.cron"
 TIMEZONE, OVERLAP, TIMEOUT, PAUSED = f"{CRON}.timezone", f"{CRON}.overlap", f"{CRON}.timeout", f"{CRON}.paused"
@@ -96,8 +93,6 @@ def is_overdue(service: Service, now: int) -> bool:
 def schedule_of(expression: str, timezone: str) -> Schedule:
     """Return the schedule of a cron expression in a time zone. Raise InvalidArgument."""
     # Most commands need neither cronsim nor zoneinfo.
-    from core.settings.cron_times import parse_schedule, parse_zone
-
     return parse_schedule(expression, parse_zone(timezone))
 
 

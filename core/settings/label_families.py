@@ -5,18 +5,15 @@ A family's table is a dataclass with one `setting` for each label. Flags, compos
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import field, fields
-from typing import TYPE_CHECKING, Any, NamedTuple
+from dataclasses import Field, field, fields
+from difflib import get_close_matches
+from typing import Any, ClassVar, NamedTuple, Protocol
 
 from core.clock import SECOND
 from core.errors import InvalidArgument, ServiceRefused
 from core.units import parse_duration
 from core.words import shortened
-
-if TYPE_CHECKING:  # commands start faster without the model
-    from _typeshed import DataclassInstance
-
-    from core.model import ServiceSpec
+lazy from core.model import ServiceSpec
 
 
 class InvalidLabel(InvalidArgument):
@@ -64,7 +61,11 @@ def setting[T](label: str, parse: Callable[[str], T], form: str, help: str, **de
     return found
 
 
-class Family[D: DataclassInstance]:
+class _Dataclass(Protocol):
+    __dataclass_fields__: ClassVar[dict[str, Field[Any]]]
+
+
+class Family[D: _Dataclass]:
     """The labels of one feature. They begin with `prefix`, and `table` is the dataclass with their values."""
 
     def __init__(
@@ -129,8 +130,6 @@ class Family[D: DataclassInstance]:
         return text
 
     def _unknown(self, label: str) -> InvalidArgument:
-        from difflib import get_close_matches  # only this error needs it
-
         start = len(self.prefix)  # with their common prefix, all labels would be similar
         similar = get_close_matches(label.lower()[start:], [known[start:] for known in self._names], 1)
         advice = f"did you mean {self.prefix}{similar[0]}?" if similar else f"use {', '.join(self._names)}"

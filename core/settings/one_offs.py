@@ -5,10 +5,8 @@ stack.
 """
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from core.model import Task
+lazy from core.model import Task
 
 ONE_OFF = "pyswarm.one-off"
 """The label of such a job. Its value is the name of the service whose spec the job has."""

@@ -4,9 +4,9 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
 
-from core import model
 from core.clock import SECOND
 from core.errors import InvalidArgument
+from core.model import PortConfig, Protocol, Readiness, ReadyState, Task
 from core.settings.label_families import Family, quoted, setting
 from core.units import parse_duration
 
@@ -54,7 +54,7 @@ def valid_settings(labels: Mapping[str, str]) -> Settings:
     return FAMILY.valid(labels) or Settings()
 
 
-def ingress_address(task: model.Task) -> str:
+def ingress_address(task: Task) -> str:
     """Return the task's address in the ingress network, which its spec does not name; empty if it has none."""
     named = {reference.network_id for reference in task.spec.networks}
     return next((str(ip_interface(item.address).ip) for item in task.addresses if item.network_id not in named), "")
@@ -66,7 +66,7 @@ def plain_address(text: str) -> IPv4Address | IPv6Address:
     return getattr(address, "ipv4_mapped", None) or address
 
 
-def accepts_clients(task: model.Task, address: str, through_ingress: bool) -> bool:
+def accepts_clients(task: Task, address: str, through_ingress: bool) -> bool:
     """Return whether a socket of the task with this address accepts clients from other containers or hosts."""
     bound, named = plain_address(address), {reference.network_id for reference in task.spec.networks}
     others = {ip_interface(item.address).ip for item in task.addresses if item.network_id in named}
@@ -74,38 +74,38 @@ def accepts_clients(task: model.Task, address: str, through_ingress: bool) -> bo
 
 
 def of_sockets(
-    task: model.Task, sockets: Collection[tuple[str, int]], ports: Iterable[int], through_ingress: Collection[int]
-) -> model.Readiness:
+    task: Task, sockets: Collection[tuple[str, int]], ports: Iterable[int], through_ingress: Collection[int]
+) -> Readiness:
     """Return READY if one of `ports` accepts clients, else the reason. `sockets` are the listening (address, port).
 
     The clients of the ports `through_ingress` arrive at the task's address in the ingress network.
     """
     ports = sorted(ports)
     usable = {port for address, port in sockets if accepts_clients(task, address, port in through_ingress)}
-    found = model.Readiness(open_ports=tuple(sorted(usable)[:MAX_OPEN_PORTS]))
+    found = Readiness(open_ports=tuple(sorted(usable)[:MAX_OPEN_PORTS]))
     if opened := usable.intersection(ports):
-        return replace(found, state=model.ReadyState.READY, port=min(opened))
+        return replace(found, state=ReadyState.READY, port=min(opened))
     if bound := [(plain_address(address), port) for address, port in sockets if port in ports]:
         address, port = min(bound, key=lambda item: (item[0].is_loopback, item[0].version, item[1]))
-        return replace(found, state=model.ReadyState.WRONG_ADDRESS, port=port, address=str(address))
+        return replace(found, state=ReadyState.WRONG_ADDRESS, port=port, address=str(address))
     return replace(found, port=ports[0] if ports else 0)
 
 
-def udp_targets(ports: Iterable[model.PortConfig]) -> frozenset[int]:
+def udp_targets(ports: Iterable[PortConfig]) -> frozenset[int]:
     """Return the ports in a task to which published UDP ports lead."""
-    return frozenset(port.target_port for port in ports if port.protocol is model.Protocol.UDP)
+    return frozenset(port.target_port for port in ports if port.protocol is Protocol.UDP)
 
 
-def reason(readiness: model.Readiness) -> str:
+def reason(readiness: Readiness) -> str:
     """Return why a task is not ready, such as `it does not listen on port 8000`."""
     port, others = str(readiness.port), ", ".join(map(str, readiness.open_ports))
     if readiness.is_udp:
         port = f"{port}/udp"
     match readiness.state:
-        case model.ReadyState.WRONG_ADDRESS:
+        case ReadyState.WRONG_ADDRESS:
             return f"it listens on port {port} only at {readiness.address}, where clients do not arrive"
-        case model.ReadyState.NO_RESPONSE:
+        case ReadyState.NO_RESPONSE:
             return f"it listens on port {port}, but does not respond"
-        case model.ReadyState.SERVER_ERROR:
+        case ReadyState.SERVER_ERROR:
             return f"it responds with status {readiness.http_status} on port {port}"
     return f"it does not listen on port {port}" + (f", only on {others}" if others else "")

@@ -11,9 +11,11 @@ from functools import lru_cache, partial
 from itertools import count
 from typing import Any
 
-from core import model
+import idna
+
 from core.clock import SECOND
 from core.errors import InvalidArgument
+from core.model import Task, TaskSpec
 from core.model.routes import DEFAULT_HOLD, Route
 from core.settings.label_families import Setting, boolean, duration, invalid, label_text, quoted
 from core.settings.route_responses import parse_headers
@@ -65,9 +67,9 @@ Fields = Mapping[str, str]
 """The keys and values of one route, as users write them. `SEPARATORS` are between the items of lists."""
 
 
-def is_router(item: model.Task | model.TaskSpec) -> bool:
+def is_router(item: Task | TaskSpec) -> bool:
     """Return whether a task, or a service's `spec.task`, belongs to the router. Users cannot create such a spec."""
-    return (item.spec if isinstance(item, model.Task) else item).runtime == ROUTER_RUNTIME
+    return (item.spec if isinstance(item, Task) else item).runtime == ROUTER_RUNTIME
 
 
 def routes_of(labels: Mapping[str, str], unchecked: Collection[str] = ()) -> tuple[Route, ...]:
@@ -209,8 +211,6 @@ def parse_host(text: str) -> str:
         raise wrong("write only the name, such as shop.example.com, without scheme, port or path")
     name = text.removeprefix("*.")
     if not name.isascii():
-        import idna  # its tables load slowly
-
         try:
             name = idna.encode(name, uts46=True).decode()
         except ValueError:

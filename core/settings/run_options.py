@@ -7,13 +7,11 @@ are derived from this table.
 import csv
 import re
 from enum import Enum, auto
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from core.clock import SECOND
 from core.errors import InvalidArgument
-
-if TYPE_CHECKING:  # commands start faster without the model
-    from core.model import RunOptions
+lazy from core.model import RunOptions
 
 GPU, CDI = "gpu", "cdi"
 """Values of `NodeDescription.engine_features`. The others are from `runtime_feature` and `device_feature`."""

@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
-from core import model
 from core.gotemplate import BUILTINS, Budget, BudgetSpent, Template, TemplateError
+from core.model import ContainerSpec, Mount, NodeDescription, Task
 from core.settings.labels import STACK
 from core.settings.one_offs import OF_STACK, ONE_OFF
 
@@ -23,15 +23,15 @@ def _join(separator: str, *texts: str) -> Iterator[str]:
 FUNCTIONS = {**BUILTINS, "join": _join}
 
 
-def has_templates(spec: model.ContainerSpec) -> bool:
+def has_templates(spec: ContainerSpec) -> bool:
     return bool(templates_of(spec))
 
 
-def templates_of(spec: model.ContainerSpec) -> list[str]:
+def templates_of(spec: ContainerSpec) -> list[str]:
     return [text for text in _texts(spec) if _OPENING in text]
 
 
-def expand(task: model.Task, node: model.NodeDescription, budget: Budget | None = None) -> model.Task:
+def expand(task: Task, node: NodeDescription, budget: Budget | None = None) -> Task:
     """Return `task` with its templates expanded.
 
     Raises TemplateError for a malformed template or an unknown field, and BudgetSpent if `budget` is too small. Each
@@ -41,7 +41,7 @@ def expand(task: model.Task, node: model.NodeDescription, budget: Budget | None 
     return replace(task, spec=replace(task.spec, container=container))
 
 
-def hostname_of(task: model.Task, node: model.NodeDescription) -> str:
+def hostname_of(task: Task, node: NodeDescription) -> str:
     """Return the hostname of the task's container; empty if unset or if its template cannot be expanded."""
     if _OPENING not in task.spec.container.hostname:
         return task.spec.container.hostname or task.hostname
@@ -51,7 +51,7 @@ def hostname_of(task: model.Task, node: model.NodeDescription) -> str:
         return ""
 
 
-def context(task: model.Task, node: model.NodeDescription) -> Mapping[str, Any]:
+def context(task: Task, node: NodeDescription) -> Mapping[str, Any]:
     """Return the fields that templates can use. A one-off job gets those of its service's first slot."""
     labels, name, slot = dict(task.spec.service_labels), task.service_name, task.place
     if ONE_OFF in labels:
@@ -72,7 +72,7 @@ class _Expansion:
         self._context = context
         self._budget = budget
 
-    def container(self, spec: model.ContainerSpec) -> model.ContainerSpec:
+    def container(self, spec: ContainerSpec) -> ContainerSpec:
         return replace(
             spec,
             env=tuple(self._variable(variable) for variable in spec.env),
@@ -80,14 +80,14 @@ class _Expansion:
             mounts=tuple(self._mount(mount) for mount in spec.mounts),
         )
 
-    def hostname(self, spec: model.ContainerSpec) -> str:
+    def hostname(self, spec: ContainerSpec) -> str:
         return self._text(spec.hostname, "the hostname")
 
     def _variable(self, variable: str) -> str:
         name, equals, value = variable.partition("=")
         return f"{name}{equals}{self._text(value, f'the environment variable {name}')}"
 
-    def _mount(self, mount: model.Mount) -> model.Mount:
+    def _mount(self, mount: Mount) -> Mount:
         where = f"the mount at {mount.target}"
         volume = mount.volume
         if volume is not None:
@@ -116,7 +116,7 @@ class _Expansion:
             raise TemplateError(f"{where}: the template is nested too deeply") from None
 
 
-def _texts(spec: model.ContainerSpec) -> list[str]:
+def _texts(spec: ContainerSpec) -> list[str]:
     texts = [*spec.env, spec.hostname]
     for mount in spec.mounts:
         texts += [mount.source, mount.target]

@@ -8,8 +8,8 @@ from math import ceil
 from posixpath import normpath
 from typing import NamedTuple
 
-from core import model
 from core.errors import InvalidArgument
+from core.model import ResourceRequirements, Resources, RunOptions, TaskSpec, TeamSpec
 from core.settings.label_families import quoted
 from core.units import format_size
 
@@ -94,7 +94,7 @@ def matches_pattern(pattern: str, name: str) -> bool:
     return name == pattern
 
 
-def owns(team: model.TeamSpec, stack: str) -> bool:
+def owns(team: TeamSpec, stack: str) -> bool:
     """Return whether the team owns this stack."""
     for pattern in team.stacks:
         if matches_pattern(pattern, stack):
@@ -102,7 +102,7 @@ def owns(team: model.TeamSpec, stack: str) -> bool:
     return False
 
 
-def is_own(team: model.TeamSpec, name: str) -> bool:
+def is_own(team: TeamSpec, name: str) -> bool:
     """Return whether the team owns the object with this name."""
     return owns(team, stack_of(name))
 
@@ -122,12 +122,12 @@ def port_range(text: str) -> range:
     return range(first, last + 1)
 
 
-def limits_of(team: model.TeamSpec, spec: model.TaskSpec) -> model.Resources:
+def limits_of(team: TeamSpec, spec: TaskSpec) -> Resources:
     """Return a task's limits, with the team's defaults where it has none. A default grows to the task's reservation."""
-    resources = spec.resources or model.ResourceRequirements()
-    own = resources.limits or model.Resources()
-    reserved = resources.reservations or model.Resources()
-    options = spec.container.run_options or model.RunOptions()
+    resources = spec.resources or ResourceRequirements()
+    own = resources.limits or Resources()
+    reserved = resources.reservations or Resources()
+    options = spec.container.run_options or RunOptions()
     default_cpus = _default_limit(team.limits.nano_cpus, reserved.nano_cpus)
     if options.cpu_quota or options.cpu_period:
         default_cpus = 0  # the engine refuses these options together with a CPU limit

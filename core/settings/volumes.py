@@ -6,20 +6,20 @@ import re
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from difflib import get_close_matches
 from enum import StrEnum
 from functools import lru_cache, partial
 from itertools import islice, pairwise
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from core import model
 from core.clock import SECOND
 from core.errors import InvalidArgument
+from core.model import Mount, MountType, TaskSpec, VolumeOptions
 from core.model.volumes import BACKUP_LABEL
+from core.settings.cron import schedule_of
+from core.settings.cron_times import Schedule
 from core.settings.label_families import Family, boolean, setting
 from core.units import parse_duration
-
-if TYPE_CHECKING:
-    from core.settings.cron_times import Schedule
 
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*")
 MAX_NAME = 255
@@ -113,8 +113,6 @@ class BackupPlan:
     def schedule(self) -> Schedule | None:
         if not self.cron:
             return None
-        from core.settings.cron import schedule_of  # workers and most commands do not need it
-
         return schedule_of(self.cron, self.timezone)
 
     @property
@@ -152,13 +150,13 @@ def own_labels(labels: Mapping[str, str]) -> dict[str, str]:
     return {key: value for key, value in labels.items() if key.startswith(PREFIX)}
 
 
-def without_volume_settings(spec: model.TaskSpec) -> model.TaskSpec:
+def without_volume_settings(spec: TaskSpec) -> TaskSpec:
     """Return `spec` without the labels that are settings of volumes. A change of these labels restarts no task.
 
     Only `from-image=add` stays, because it takes effect at a task's start.
     """
 
-    def plain(mount: model.Mount) -> model.Mount:
+    def plain(mount: Mount) -> Mount:
         if mount.volume is None:
             return mount
         labels = {key: value for key, value in mount.volume.labels.items() if not key.startswith(PREFIX)}
@@ -169,16 +167,10 @@ def without_volume_settings(spec: model.TaskSpec) -> model.TaskSpec:
     return replace(spec, container=replace(spec.container, mounts=tuple(map(plain, spec.container.mounts))))
 
 
-def from_image(mount: model.Mount) -> FromImage:
+def from_image(mount: Mount) -> FromImage:
     """Return the volume's setting, or IGNORE unless the mount is a writable named volume that an image may fill."""
-    options = mount.volume or model.VolumeOptions()
-    if (
-        mount.type is not model.MountType.VOLUME
-        or not mount.source
-        or mount.read_only
-        or options.no_copy
-        or mount.files
-    ):
+    options = mount.volume or VolumeOptions()
+    if mount.type is not MountType.VOLUME or not mount.source or mount.read_only or options.no_copy or mount.files:
         return FromImage.IGNORE
     return settings_of(options.labels).from_image
 
@@ -322,8 +314,6 @@ class Settings:
 class _VolumeFamily(Family[Settings]):
     def parse(self, label: str, text: str) -> Any:
         if label not in self._names:
-            from difflib import get_close_matches  # only this error needs it
-
             (similar,) = get_close_matches(label.lower(), self._names, n=1, cutoff=0)
             raise InvalidArgument(f"unknown volume label {label}: did you mean {similar}?")
         try:

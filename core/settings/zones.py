@@ -1,13 +1,10 @@
 """The labels that keep clients near their tasks: `pyswarm.zone` of nodes, and `pyswarm.prefer-zone` of services."""
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from core.clock import MILLISECOND
 from core.settings.label_families import Family, boolean, setting
-
-if TYPE_CHECKING:
-    from core.model import Node
+lazy from core.model import Node
 
 ZONE = "pyswarm.zone"
 PREFER_ZONE = "pyswarm.prefer-zone"

@@ -4,6 +4,7 @@ import io
 import os
 import sys
 from typing import NoReturn
+lazy from importlib.metadata import version
 
 import click
 
@@ -14,6 +15,7 @@ from pyswarm.cli.parsing.commands import Group, Lazy
 from pyswarm.cli.parsing.help_pages import FIRST_EXAMPLES, write_examples
 from pyswarm.cli.parsing.usage import ERROR, explain
 from pyswarm.common.socket_path import CONTEXT_VARIABLE, DEFAULT_SOCKET, HOST_VARIABLE
+lazy from pyswarm.cli.parsing.host import has_host_flag, local_client, selected_client
 
 INTERRUPTED = 130
 """The exit code after Ctrl-C."""
@@ -127,8 +129,6 @@ class _MainGroup(Group):
 @click.pass_context
 def _connect(ctx: click.Context, /, host: str, context: str | None) -> None:
     """Give the subcommand its client. A remote client logs in at its first call."""
-    from pyswarm.cli.parsing.host import has_host_flag, local_client, selected_client
-
     name = ctx.invoked_subcommand or ""
     if name not in _COMMANDS_WITHOUT_DAEMON:
         ctx.obj = local_client(ctx, name) if name in _LOCAL_COMMANDS else selected_client(ctx)
@@ -141,8 +141,6 @@ def _connect(ctx: click.Context, /, host: str, context: str | None) -> None:
 
 def _print_version(ctx: click.Context, param: click.Parameter, requested: bool) -> None:
     if requested and not ctx.resilient_parsing:
-        from importlib.metadata import version
-
         click.echo(f"pyswarm version {version('pyswarm-orchestrator')}")
         ctx.exit()
 

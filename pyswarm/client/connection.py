@@ -8,8 +8,9 @@ import socket
 import zlib
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, suppress
+from email.utils import parsedate_to_datetime
 from io import BufferedReader, BytesIO
-from typing import TYPE_CHECKING, BinaryIO, Literal, Protocol, cast, overload, runtime_checkable
+from typing import BinaryIO, Literal, Protocol, cast, overload, runtime_checkable
 from urllib.parse import quote
 
 from core.errors import FailedPrecondition, InvalidArgument, PyswarmError, Unavailable
@@ -28,10 +29,8 @@ from pyswarm.common import api
 from pyswarm.common.batch import BATCH_PATH, DEFLATE, MOST_READS, REGISTRY_AUTH
 from pyswarm.common.greeting import Greeting, greeting_in
 from pyswarm.common.socket_path import DEFAULT_SOCKET, HOST_VARIABLE, TOKEN_VARIABLE
-
-if TYPE_CHECKING:
-    from pyswarm.client.gateway.tunnel import GatewayTunnel
-    from pyswarm.client.ssh.tunnel import Tunnel
+lazy from pyswarm.client.gateway.tunnel import GatewayTunnel
+lazy from pyswarm.client.ssh.tunnel import Tunnel
 
 API_VERSION = "v1.44"
 _CHUNK = 65536
@@ -74,8 +73,6 @@ class Client:
         timeout: float | None = None,
     ) -> None:
         if isinstance(host, str) and host.startswith(SCHEME):
-            from pyswarm.client.ssh.tunnel import Tunnel
-
             host = Tunnel([parse_address(host)], may_prompt)
         self._host = host
         self._tunnel = None if isinstance(host, str) else host
@@ -170,8 +167,6 @@ class Client:
 
     def daemon_time(self) -> float:
         """Return the time on the daemon's clock, in whole seconds since 1970."""
-        from email.utils import parsedate_to_datetime
-
         return parsedate_to_datetime(self.header("/_ping", {}, "Date")).timestamp()
 
     def remembering(self) -> AbstractContextManager[None]:

@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shutil
 import time
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -15,6 +16,8 @@ from pyswarm.client.connection import Client
 from pyswarm.client.gateway.job import job_key
 from pyswarm.client.ssh.address import SshAddress, parse_address
 from pyswarm.common.socket_path import DEFAULT_SOCKET
+lazy from pyswarm.client.gateway.stored import stored_tunnel
+lazy from pyswarm.client.ssh.tunnel import FAILOVER_TIMEOUT, Tunnel
 
 DEFAULT = "default"
 """The context of this machine's daemon. It always exists, and cannot be changed."""
@@ -156,13 +159,9 @@ class Contexts:
     def client(self, context: Context, may_prompt: bool = True) -> Client:
         """Return a client. Of several hosts, it uses a working manager, and first tries the one that was used last."""
         if context.has_gateway:
-            from pyswarm.client.gateway.stored import stored_tunnel
-
             return Client(stored_tunnel(self.login_file(context.name)))
         if len(context.hosts) == 1:
             return Client(context.hosts[0], may_prompt=may_prompt)
-        from pyswarm.client.ssh.tunnel import Tunnel
-
         last_host, _ = self._last(context.name)
         addresses = [parse_address(host) for host in sorted(context.hosts, key=lambda host: host != last_host)]
         return Client(Tunnel(addresses, may_prompt, partial(self._check_manager, context.name)))
@@ -173,8 +172,6 @@ class Contexts:
 
     def forget_old_jobs(self) -> None:
         """Delete the contexts of CI jobs that have ended long ago."""
-        import shutil
-
         for folder in self._jobs.glob("*"):
             with suppress(OSError):  # another job may be deleting it
                 if time.time() - folder.stat().st_mtime > _LONGEST_JOB:
@@ -188,8 +185,6 @@ class Contexts:
 
     def _check_manager(self, name: str, address: SshAddress, socket_path: str) -> None:
         """Raise PyswarmError unless the daemon is a working manager of the cluster that the context has used so far."""
-        from pyswarm.client.ssh.tunnel import FAILOVER_TIMEOUT
-
         client = Client(f"unix://{socket_path}", timeout=2 * FAILOVER_TIMEOUT)
         client.accept_older_daemon()  # the command's own client decides that
         cluster = client.get("/swarm")["ID"]

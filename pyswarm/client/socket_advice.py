@@ -1,6 +1,8 @@
 """Says what to do if the daemon's socket is missing or forbidden."""
 
+import grp
 import os
+import pwd
 import shlex
 import sys
 from contextlib import suppress
@@ -24,9 +26,6 @@ def how_to_start(socket_path: str) -> str:
 
 
 def how_to_join_group(socket_path: str) -> str:
-    import grp
-    import pwd
-
     with suppress(OSError, KeyError):
         if group := os.stat(socket_path).st_gid:
             command = shlex.join(("usermod", "-aG", grp.getgrgid(group).gr_name, pwd.getpwuid(os.getuid()).pw_name))

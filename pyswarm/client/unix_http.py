@@ -4,15 +4,11 @@ import http.client
 import io
 import select
 import socket
-from collections.abc import Callable
+from collections.abc import Buffer, Callable
 from contextlib import closing, suppress
 from time import monotonic
-from typing import TYPE_CHECKING
 
 from pyswarm.common.greeting import Greeting, greeting_in
-
-if TYPE_CHECKING:
-    from _typeshed import ReadableBuffer, WriteableBuffer
 
 SilenceCheck = Callable[[float], bool]
 """Gets the `monotonic` time since which a socket waits. Raises an error to end the wait, or returns whether the
@@ -51,11 +47,11 @@ class _Socket(socket.socket):
 
     check_silence: SilenceCheck | None = None
 
-    def recv_into(self, buffer: WriteableBuffer, nbytes: int = 0, flags: int = 0) -> int:
+    def recv_into(self, buffer: Buffer, nbytes: int = 0, flags: int = 0) -> int:
         self._wait_for(select.POLLIN)
         return super().recv_into(buffer, nbytes, flags)
 
-    def sendall(self, data: ReadableBuffer, flags: int = 0, /) -> None:
+    def sendall(self, data: Buffer, flags: int = 0, /) -> None:
         if self.check_silence is None:
             super().sendall(data, flags)
             return

@@ -2,13 +2,9 @@
 
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from pyswarm.common.socket_path import DEFAULT_SOCKET
-
-if TYPE_CHECKING:  # commands import this module for the socket's path, and `core.model` would slow their start
-    from core.model import GenericResource
-
+lazy from core.model import GenericResource
 
 USERSPACE_WIREGUARD = "PYSWARM_USERSPACE_WIREGUARD"
 """The environment variable for `userspace_wireguard`. A daemon that `init` or `join` starts gets no flags."""

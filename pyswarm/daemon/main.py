@@ -7,18 +7,19 @@ import os
 import resource
 import signal
 import socket
+import traceback
 from contextlib import suppress
+from importlib import import_module
 
-from core import logs
+from core import logs, model
 from core.errors import PyswarmError, Unavailable
 from core.event_loop import run_on_event_loop
 from core.faults import keep_all_running, keep_running
 from core.interpreter import release_memory, tune_interpreter
-from core.late_imports import import_late
+from core.late_imports import import_late, resolve_lazy_imports
 from core.linux.priority import protect_own_process
 from core.linux.systemd import reserve_daemon_memory
 from core.model import Gateway
-from core.module_copies import copy_modules, imported_packages
 from pyswarm.daemon.api.app import make_app, make_discovery_app
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.http.server import Server
@@ -28,8 +29,10 @@ from pyswarm.daemon.node.local import LocalNodeApi
 from pyswarm.daemon.node.task_sockets import SocketHolders
 from pyswarm.daemon.node_api import NotManager, SwarmLocked
 from pyswarm.daemon.systemd_takeover import open_state
-from pyswarm.daemon.versions import PYSWARM_VERSION
+from worker.executor.factory import load_backend
 from worker.executor.sockets import Kind
+lazy from pyswarm.daemon.access.process import serve_users
+lazy from pyswarm.daemon.native.app import make_native_app
 
 __all__ = ["DaemonConfig", "run"]
 
@@ -37,11 +40,8 @@ _RESUME_WAIT = 10.0
 """The longest time in seconds for which the calls of tasks wait while the node's services start."""
 _RESUME_POLL = 0.05
 _GATEWAY_POLL = 1.0
-_LATE_PACKAGES = (
-    *("manager", "raft", "pyswarm.common", "pyswarm.daemon", "cronsim", "jwt", "pysyncobj"),
-    *("acme", "certifi", "charset_normalizer", "dns", "josepy", "OpenSSL", "pyrfc3339", "requests", "urllib3"),
-)
-"""What a daemon can import after its start, besides the packages that it has begun with."""
+_IMPORTED_BY_FUNCTIONS = ("cryptography.hazmat.backends.openssl", "encodings.idna")
+"""By those of libraries. tests/api/managers/test_late_imports.py names missing ones."""
 
 log = logs.logger("node")
 _MESSAGES_PER_TIMEOUT = 4
@@ -52,6 +52,7 @@ def run(config: DaemonConfig) -> int:
     faulthandler.enable(2)  # otherwise a crash in a C library would leave nothing in the log
     protect_own_process()
     _raise_file_limit()
+    _import_early()
     tune_interpreter()
     logs.configure("json" if config.log_format == "json" else "human", config.log_level)
     try:
@@ -66,26 +67,29 @@ def run(config: DaemonConfig) -> int:
     return 0
 
 
+def _import_early() -> None:
+    """Load the modules that the event loop would otherwise import at their first use."""
+    for name in _IMPORTED_BY_FUNCTIONS:
+        import_module(name)
+    resolve_lazy_imports(model)
+    resolve_lazy_imports(traceback)
+
+
 def _raise_file_limit() -> None:
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-
-
-def copy_late_modules() -> None:
-    """Copy the modules that this node has not needed yet, so that no update of the files mixes two versions."""
-    copy_modules({*imported_packages() - {"pyswarm"}, *_LATE_PACKAGES})
-    log.info("the daemon keeps its version until its next restart", version=PYSWARM_VERSION)
 
 
 async def _serve(config: DaemonConfig) -> None:
     watchdog = asyncio.create_task(keep_running("the watchdog", Watchdog().run))
     state = open_state(config.state_dir)
     await select_executor(state, config.executor)
+    await load_backend(config.executor)
     node = LocalNodeApi(config, state)
     server = Server(make_app(node), config.socket, _existing_group(config.socket_group))
     discovery = Server(make_discovery_app(node), config.discovery_socket)
     metrics = MetricsServer(config.metrics_addr, node)
-    native = _native_server(config, node)
+    native = await _native_server(config, node)
     stop_requested = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop_requested.set)
@@ -105,7 +109,6 @@ async def _serve(config: DaemonConfig) -> None:
             "the reservation of memory": lambda: asyncio.to_thread(reserve_daemon_memory),
             "the release of memory": release_memory,
             "the gateway": lambda: _run_gateway(node, config),
-            "the copying of modules": lambda: asyncio.to_thread(copy_late_modules),
         }
         tasks = [resuming, watchdog, asyncio.create_task(keep_all_running(parts))]
         await stop_requested.wait()
@@ -129,18 +132,15 @@ async def _run_gateway(node: LocalNodeApi, config: DaemonConfig) -> None:
     async def serve() -> None:
         if (view := node.view()) is not None and view.all(Gateway):
             await import_late("pyswarm.daemon.access.process")
-            from pyswarm.daemon.access.process import serve_users
-
             await serve_users(node, node.changes, config.socket.absolute().with_name(f"{config.socket.name}.gateway"))
 
     await node.changes.repeat(serve, _GATEWAY_POLL)
 
 
-def _native_server(config: DaemonConfig, node: LocalNodeApi) -> Server | None:
+async def _native_server(config: DaemonConfig, node: LocalNodeApi) -> Server | None:
     if config.native_socket is None:
         return None
-    from pyswarm.daemon.native.app import make_native_app
-
+    await import_late("pyswarm.daemon.native.app")
     return Server(make_native_app(node, lambda: node.backend), config.native_socket)
 
 

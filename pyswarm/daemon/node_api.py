@@ -4,7 +4,7 @@ from collections.abc import AsyncIterable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal, Protocol
+from typing import Any, Literal, Protocol
 
 from core.errors import AlreadyExists, Unavailable
 from core.model import (
@@ -18,17 +18,15 @@ from core.model import (
     NetworkReference,
     Volume,
 )
+from core.transport.streams import Stream
+from proto.streams_pb2 import StreamRequest
 from worker.images.store import BlobStore, BlobWriter
 from worker.network import Attachment
 from worker.network.peers.data_path import DataPath
 from worker.network.state import KnownNetwork
-
-if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
-    from core.transport.streams import Stream
-    from manager.control.api import ControlApi
-    from manager.state.backup import BlobData
-    from manager.state.store import View
-    from proto.streams_pb2 import StreamRequest
+lazy from manager.control.api import ControlApi
+lazy from manager.state.backup import BlobData
+lazy from manager.state.store import View
 
 __all__ = [
     "ATTACHMENT_LABEL",
@@ -157,10 +155,14 @@ class VolumeBackup:
     """Why its repository cannot be read."""
 
 
+type _View = View
+"""A dataclass evaluates the types of its fields. This alias keeps a worker from loading the manager's modules."""
+
+
 @dataclass(frozen=True, slots=True)
 class RecoveryPlan:
     snapshot: BackupSnapshot
-    view: View
+    view: _View
     volumes: Sequence[VolumeBackup]
     answering: Sequence[str]
     """The addresses at which managers of the cluster still answer."""

@@ -8,14 +8,13 @@ import socket
 import sys
 from importlib import import_module
 
-from core.late_imports import resolve_lazy_imports
+from core.late_imports import resolve_all_lazy_imports
 from core.logs import configure
-from core.module_copies import copy_modules, imported_packages
 from pyswarm.common.gateway import GATEWAY_USER
 from pyswarm.dashboard.manual import manual_contents
 from pyswarm.gateway.server import Server, Settings
 
-_LATE_MODULES = ("ast", "concurrent.futures.thread", "core.settings.cron_times", "encodings.idna", "unicodedata")
+_LATE_MODULES = ("ast", "encodings.idna", "unicodedata")
 """The modules that functions import. tests/dashboard/test_gateway_files.py names missing ones."""
 
 
@@ -37,17 +36,12 @@ def _read_installation() -> None:
     for module in _LATE_MODULES:
         import_module(module)
     manual_contents()
-    resolve_lazy_imports()
+    resolve_all_lazy_imports(skipped=["core.model"])  # the modules that use the model name their parts of it
 
 
 def _close_input() -> None:
     """Shut down the standard input, which is a socket, so that `_serve` returns."""
     socket.socket(fileno=os.dup(0)).shutdown(socket.SHUT_RD)
-
-
-def copy_late_modules() -> None:
-    """Copy the modules that the gateway has not needed yet, so that no update of the files mixes two versions."""
-    copy_modules({*imported_packages() - {"pyswarm"}, "pyswarm.client.ssh", "cronsim"})
 
 
 def main() -> None:
@@ -64,7 +58,6 @@ def main() -> None:
         reason = os.strerror(error.errno or 0)
         print(f"cannot listen on port {port} ({reason}): choose another with `pyswarm gateway enable --port`")
         sys.exit(1)
-    copy_late_modules()
     asyncio.run(_serve(listener, daemon_socket))
 
 

@@ -14,9 +14,9 @@ for package in sys.argv[1:]:
         importlib.import_module(module.name)
         print(module.name)
 
-from core.late_imports import resolve_lazy_imports
+from core.late_imports import resolve_all_lazy_imports
 
-resolve_lazy_imports()
+resolve_all_lazy_imports()
 """
 
 

@@ -53,7 +53,7 @@ WITH_OWN_HANDLERS = {
 def missing_parts(kind: Any) -> Iterator[str]:
     """Yield the files in which the description of the kind is missing or wrong."""
     if getattr(core.model, kind.__name__, None) is not kind:
-        yield "core/model/exports.py"
+        yield "core/model/__init__.py"
     if kind not in STORED:
         yield "manager/state/store/kinds.py"
         return

@@ -9,7 +9,7 @@ DAEMON = """
 import asyncio
 from aiohttp.test_utils import make_mocked_request
 from types import SimpleNamespace
-from pyswarm.daemon.main import copy_late_modules, make_app
+from pyswarm.daemon.main import make_app
 
 async def ping():
     app = make_app(SimpleNamespace(engine_url="unix:///none"))
@@ -17,7 +17,6 @@ async def ping():
     response = await (await app.router.resolve(request)).handler(request)
     assert response.text == "OK"
 
-copy_late_modules()
 asyncio.run(ping())
 """
 LIBRARIES = {"aiohttp", "asyncio", "cryptography", "google", "grpc", "structlog", "yaml"}
@@ -51,7 +50,7 @@ def test_relay_loads_no_library_of_the_daemon() -> None:
 def test_relay_and_gateway_load_only_a_part_of_the_model(program: str) -> None:
     loaded = modules_loaded_by("-c", f"import {program}.__main__")
     assert "core.model.states" in loaded
-    assert "core.model.exports" not in loaded
+    assert "core.model.objects" not in loaded
 
 
 def test_manager_does_not_load_the_libraries_of_acme() -> None:

@@ -21,6 +21,8 @@ from pyswarm.client.inputs.files import read_all
 from pyswarm.client.time_limit import PROBE_INTERVAL
 from pyswarm.common import api
 from pyswarm.common.builds.engine_choice import for_cluster
+lazy from pyswarm.client.login import log_in
+lazy from pyswarm.common.gateway import SECRET
 
 _TOKENS = ApiPath[list[api.Token]]("/pyswarm/me/tokens")
 _LISTING = Listing({name: name.upper() for name in ("ID", "Kind", "Device", "Created", "Expires")}, raw={})
@@ -35,9 +37,6 @@ _LISTING = Listing({name: name.upper() for name in ("ID", "Kind", "Device", "Cre
 @click.option("--name", help="The context's name (default: the gateway's host name).")
 @click.pass_context
 def login(ctx: click.Context, text: str, name: str | None) -> None:
-    from pyswarm.client.login import log_in
-    from pyswarm.common.gateway import SECRET
-
     if SECRET.search(text):
         raise InvalidArgument("other users can read a command line: run `pyswarm login` alone, and paste the link then")
     if text in ("", "-"):

@@ -2,7 +2,6 @@
 
 import os
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
@@ -11,9 +10,12 @@ from pyswarm.cli.cluster.unlock import ask_unlock_key
 from pyswarm.cli.output.printing import Listing, aligned, print_listing
 from pyswarm.cli.parsing.commands import Group, command
 from pyswarm.cli.parsing.options import format_option
-
-if TYPE_CHECKING:
-    from raft import Inspection
+lazy from identity.files import IN_CLEAR, Locked, load
+lazy from identity.unlock import parse_unlock_key
+lazy from manager.state.log_keys import with_log_key
+lazy from pyswarm.cli.cluster.raft_entries import entry_row
+lazy from pyswarm.daemon.node.state import StateDir
+lazy from raft import Inspection, inspect_log
 
 UNLOCK_KEY = "PYSWARM_UNLOCK_KEY"
 """The environment variable with the unlock key of a locked manager."""
@@ -66,8 +68,6 @@ def check(state_dir: Path) -> None:
 @_state_dir_option
 @format_option
 def dump(state_dir: Path, template: str) -> None:
-    from pyswarm.cli.cluster.raft_entries import entry_row
-
     rows = [entry_row(entry) for entry in _inspect_stopped(state_dir).entries()]
     print_listing(_ENTRIES, rows, template, quiet=False)
 
@@ -77,10 +77,6 @@ def _inspect_stopped(state_dir: Path) -> Inspection:
 
     Raises FailedPrecondition while a daemon uses the folder, and raft's errors for a damaged log.
     """
-    from manager.state.log_keys import with_log_key
-    from pyswarm.daemon.node.state import StateDir
-    from raft import inspect_log
-
     try:
         if not (state_dir / "raft").is_dir():
             raise FailedPrecondition(
@@ -96,9 +92,6 @@ def _inspect_stopped(state_dir: Path) -> Inspection:
 
 
 def _log_keys(certificates: Path) -> tuple[bytes, ...]:
-    from identity.files import IN_CLEAR, Locked, load
-    from identity.unlock import parse_unlock_key
-
     try:
         keys = load(certificates)
     except Locked:

@@ -48,6 +48,8 @@ from pyswarm.client.inputs.files import read_line
 from pyswarm.client.lookups import manager_address
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_none
+lazy from pyswarm.cli.cluster.hosts import init_through_ssh
+lazy from pyswarm.daemon.launch import restart_unit, start_daemon
 
 STDIN = "-"
 _PROGRESS_INTERVAL = 2.0
@@ -146,8 +148,6 @@ def init(
     **settings: FlagValue,
 ) -> None:
     if ssh is not None:
-        from pyswarm.cli.cluster.hosts import init_through_ssh
-
         init_through_ssh(ctx, ssh, package, context_name)
         return
     if package is not None or context_name is not None:
@@ -398,14 +398,10 @@ def ensure_daemon(client: Client, executor: str | None = None) -> None:
     require_one_node(client, click.get_current_context().info_name or "")
     if not client.is_remote and not client.is_up():
         require_linux("A node")
-        from pyswarm.daemon.launch import start_daemon
-
         start_daemon(client.socket_path, client.is_up, executor)
     if executor is None or executor_of(info := client.get("/info")) == executor:
         return
     if not client.is_remote and info["Swarm"]["LocalNodeState"] == "inactive":
-        from pyswarm.daemon.launch import restart_unit
-
         restart_unit(client.socket_path, client.is_up, executor)
     if (found := executor_of(client.get("/info"))) != executor:
         raise click.ClickException(

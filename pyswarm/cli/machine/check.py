@@ -3,7 +3,8 @@
 import os
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, cast
+from typing import cast
+lazy import asyncio
 
 import click
 
@@ -16,9 +17,26 @@ from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import Choice, IntRange, format_option
 from pyswarm.client.connection import Client
 from pyswarm.common import api
-
-if TYPE_CHECKING:
-    from pyswarm.tools.check.findings import Finding
+lazy from core.docker import engine_swarm
+lazy from core.host_port import parse_host_port
+lazy from pyswarm.daemon.node.engine import engine_info
+lazy from pyswarm.daemon.node.executor_choice import stored_executor
+lazy from pyswarm.daemon.node.state import DEFAULT_STATE_DIR, NODE_FILE
+lazy from pyswarm.tools.check.findings import (
+    RELAY,
+    STOPPED_DAEMON,
+    TUNNEL,
+    Finding,
+    Port,
+    Status,
+    has_other_nodes,
+    manager_ports,
+    node_findings,
+    node_ports,
+    swarm_findings,
+)
+lazy from pyswarm.tools.check.machine import container_finding, encryption_findings, quick_findings, slow_findings
+lazy from pyswarm.tools.check.peer import peer_findings
 
 _FINDINGS = Listing(
     headings={"Check": "CHECK", "Status": "STATUS", "Details": "DETAILS"},
@@ -60,11 +78,6 @@ def check(
     template: str,
 ) -> int:
     """Return the exit code: 1 if a finding is an error, else 0."""
-    import asyncio
-
-    from pyswarm.daemon.node.executor_choice import stored_executor
-    from pyswarm.tools.check.findings import Status, node_findings
-
     if os.geteuid() != 0:
         raise FailedPrecondition("only root can see the firewall and the processes that use ports: run this as root")
     daemon, failure = _daemon_info(client, state_dir)
@@ -87,9 +100,6 @@ def check(
 
 def _daemon_info(client: Client, state_dir: Path) -> tuple[api.Info | None, Finding | None]:
     """Return the daemon's response to GET /info, or else a finding if a daemon should have responded."""
-    from pyswarm.daemon.node.state import NODE_FILE
-    from pyswarm.tools.check.findings import STOPPED_DAEMON, Finding, Status
-
     try:
         info = client.get("/info") if client.is_up() else None
     except PyswarmError as error:
@@ -112,21 +122,6 @@ async def _findings(
     `engine` is None for the native executor. `membership` is the field Swarm of the daemon's response to GET /info.
     Raises InvalidArgument if `remote` is not an address.
     """
-    from core.docker import engine_swarm
-    from core.host_port import parse_host_port
-    from pyswarm.daemon.node.engine import engine_info
-    from pyswarm.tools.check.findings import (
-        RELAY,
-        TUNNEL,
-        Port,
-        has_other_nodes,
-        manager_ports,
-        node_ports,
-        swarm_findings,
-    )
-    from pyswarm.tools.check.machine import container_finding, encryption_findings, quick_findings, slow_findings
-    from pyswarm.tools.check.peer import peer_findings
-
     # The engine starts programs for this response, which wait for the disk after an installation.
     info = cast(api.Info, {} if engine is None else await engine_info(engine, seconds=30))
     manager_port, udp_port = node_ports(membership, engine_swarm.default_ports(info))
@@ -155,10 +150,6 @@ def warn_about_machine(client: Client, data_path_port: int = 0, encrypts: bool =
     """
     if os.geteuid() != 0:
         return
-    from pyswarm.daemon.node.state import DEFAULT_STATE_DIR
-    from pyswarm.tools.check.findings import RELAY, TUNNEL, Port, Status
-    from pyswarm.tools.check.machine import quick_findings
-
     with suppress(PyswarmError, OSError):  # `init` and `join` also work without the warnings
         engine = client.get("/info")
         if engine["Swarm"]["LocalNodeState"] != "inactive":

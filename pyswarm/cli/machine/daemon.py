@@ -5,6 +5,7 @@ import re
 import sys
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
+from importlib import import_module
 from pathlib import Path
 
 import click
@@ -22,6 +23,8 @@ from pyswarm.daemon.config import (
     TIMEOUT_FACTOR,
     USERSPACE_WIREGUARD,
 )
+lazy from pyswarm.daemon.main import DaemonConfig, run
+lazy from pyswarm.daemon.node.executor_choice import stored_executor
 
 _LEVELS = Choice(["debug", "info", "warning", "error"])
 
@@ -129,8 +132,7 @@ def daemon(
     # structlog loads rich if it is installed. This takes a tenth of the start time, and the daemon does not use rich.
     sys.modules["rich"] = None  # type: ignore[assignment]
     with _no_public_certificates():
-        from pyswarm.daemon.main import DaemonConfig, run
-        from pyswarm.daemon.node.executor_choice import stored_executor
+        import_module("pyswarm.daemon.main")
 
     return run(
         DaemonConfig(

@@ -13,6 +13,7 @@ from pyswarm.cli.parsing.options import IntRange
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import ApiError
 from pyswarm.common import api
+lazy from pyswarm.dashboard.serve import run
 
 DEFAULT_PORT = 9378
 _RECONNECT_INTERVAL = 3.0
@@ -33,8 +34,6 @@ def dashboard(client: Client, port: int, read_only: bool) -> None:
         click.echo("Open this link in a browser; it works once. The browser's login ends with this one.", err=True)
         return
     _check_manager(client)
-    from pyswarm.dashboard.serve import run
-
     if client.is_remote:
         threading.Thread(target=_stay_connected, args=(client,), daemon=True).start()
     run(client.socket_path, port, read_only, client.is_remote, has_login=client.gateway is not None)

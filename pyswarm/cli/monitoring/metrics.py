@@ -6,6 +6,7 @@ import click
 
 from pyswarm.cli.output.template import dump_json
 from pyswarm.cli.parsing.commands import Group, Lazy, command
+lazy from pyswarm.tools.monitoring.grafana import dashboard
 
 _COMMANDS: Lazy = {
     "grafana": ("pyswarm.cli.monitoring.metrics", "grafana", "Print a dashboard for Grafana"),
@@ -16,8 +17,6 @@ metrics = Group("metrics", _COMMANDS, help="Print a dashboard for Grafana, or al
 
 @command("grafana", "Print a dashboard for Grafana as JSON. Import it there under Dashboards, New, Import.")
 def grafana() -> None:
-    from pyswarm.tools.monitoring.grafana import dashboard
-
     click.echo(dump_json(dashboard(), indent=2))
 
 

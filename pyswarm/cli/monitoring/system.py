@@ -2,6 +2,7 @@
 
 import sys
 from collections.abc import Iterator
+lazy from importlib.metadata import version as installed_version
 
 import click
 
@@ -114,8 +115,6 @@ def _period(nanoseconds: int) -> str:
 @inspect_format_option
 @click.pass_obj
 def version(client: Client, template: str) -> None:
-    from importlib.metadata import version as installed_version  # slow, and `pyswarm info` does not need it
-
     client.accept_older_daemon()
     own = {"Version": installed_version("pyswarm-orchestrator"), "Python": sys.version.split()[0]}
     try:

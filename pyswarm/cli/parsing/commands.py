@@ -14,6 +14,7 @@ from pyswarm.cli.parsing.help_pages import command_name, write_epilog
 from pyswarm.cli.parsing.usage import TooManyArguments, UnknownCommand
 from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.client.inputs.fields import parse_bool
+lazy from pyswarm.cli.parsing.host import name_cluster
 
 type FlagValue = Any
 """What click passes for a flag or an argument. Its type depends on the flag's declaration."""
@@ -55,8 +56,6 @@ class Command(click.Command):
 
     def invoke(self, ctx: click.Context) -> Any:
         if self.name in _NAMING_THE_CLUSTER:
-            from pyswarm.cli.parsing.host import name_cluster
-
             name_cluster(ctx)
         return super().invoke(ctx)
 

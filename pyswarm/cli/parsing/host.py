@@ -11,6 +11,9 @@ from core.errors import FailedPrecondition, InvalidArgument, PyswarmError
 from pyswarm.client.connection import Client
 from pyswarm.client.contexts import DEFAULT, Contexts
 from pyswarm.common.socket_path import CONTEXT_VARIABLE, DEFAULT_SOCKET, TOKEN_VARIABLE
+lazy from pyswarm.client.gateway.dialer import Dialer
+lazy from pyswarm.client.gateway.tunnel import GatewayTunnel
+lazy from pyswarm.common.gateway import TOKEN, parse_link
 
 
 def context_name(ctx: click.Context) -> str:
@@ -56,10 +59,6 @@ def name_cluster(ctx: click.Context) -> None:
 
 
 def _client_for(text: str) -> Client:
-    from pyswarm.client.gateway.dialer import Dialer
-    from pyswarm.client.gateway.tunnel import GatewayTunnel
-    from pyswarm.common.gateway import TOKEN, parse_link
-
     with suppress(InvalidArgument):
         if (link := parse_link(text)).secret.startswith(TOKEN):
             return Client(GatewayTunnel(Dialer(link)))

@@ -17,6 +17,7 @@ from pyswarm.client.inputs.env_file import read_env_file
 from pyswarm.client.inputs.fields import comma_separated, parse_bool
 from pyswarm.client.inputs.mounts import parse_mount
 from pyswarm.client.inputs.ports import parse_publish
+lazy from pyswarm.cli.parsing.completion import BY_TYPE
 
 _MAX_COUNT = 2**64 - 1
 _CONFIDENTIAL = ("command", "env", "label", "mount", "network")
@@ -49,8 +50,6 @@ class Parsed[T](click.ParamType[T]):
 
     def shell_complete(self, ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
         # Imported here because it loads HTTP modules.
-        from pyswarm.cli.parsing.completion import BY_TYPE
-
         complete = BY_TYPE.get(self.name)
         return complete(ctx, param, incomplete) if complete is not None else []
 

@@ -16,6 +16,8 @@ from pyswarm.client.compose.discovery import NoProject, may_be_in_project
 from pyswarm.client.connection import Client
 from pyswarm.client.lookups import name_of, services_by_name
 from pyswarm.common import api
+lazy from pyswarm.client.compose.load import project_name
+lazy from pyswarm.client.compose.names import service_name
 
 
 def full_name(client: Client, reference: str) -> str:
@@ -51,8 +53,6 @@ def name_in(stack: str, reference: str, deployed: Sequence[str]) -> str:
     """Return the full name if `reference` is short for one of the stack's `deployed` services, or for its task."""
     if reference in deployed:
         return reference
-    from pyswarm.client.compose.names import service_name
-
     parts = reference.split(".")
     for length in range(len(parts), 0, -1):  # a key in a compose file can have dots too
         name = service_name(stack, ".".join(parts[:length]))
@@ -75,8 +75,6 @@ def project_stack() -> str:
     """Return the name of the working directory's project; empty if there is none. Raises InvalidArgument."""
     if not may_be_in_project(os.environ):
         return ""
-    from pyswarm.client.compose.load import project_name
-
     try:
         return project_name([], os.environ, "", ())
     except NoProject:

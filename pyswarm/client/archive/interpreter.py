@@ -8,6 +8,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
+lazy from rattler import Channel, Client, Config  # a node lacks this library
+lazy from rattler.package_streaming import download_and_extract
+
 from core.errors import Unavailable
 from pyswarm.client.archive.entries import Entry, read_entries
 
@@ -40,9 +43,6 @@ def interpreter_entries(architecture: str, work: Path) -> Iterator[Entry]:
 
 
 async def _download(architecture: str, work: Path) -> None:
-    from rattler import Channel, Client, Config  # a node lacks this library
-    from rattler.package_streaming import download_and_extract
-
     client = Client.from_config(Config.load_from_default_locations("pyswarm"))
     folder = Channel(CHANNEL).base_url + PLATFORMS[architecture]
     for name, locked_digest in locked_files(architecture).items():

@@ -24,6 +24,7 @@ from pyswarm.client.compose.project import Project, Source, read_file, with_dot_
 from pyswarm.client.compose.readings import Difference, Readings, is_for_docker
 from pyswarm.client.compose.relative_paths import absolute, resolve_definition_paths, resolve_service_paths
 from pyswarm.client.compose.stored import StoredVariables
+lazy from pyswarm.client.compose import schema
 
 SECTIONS = ("networks", "volumes", "secrets", "configs")
 _MAX_FILES = 100
@@ -241,8 +242,6 @@ class Reader:
 
 
 def _check(content: Table) -> None:
-    from pyswarm.client.compose import schema  # `stack ls` and `stack rm` start faster without it.
-
     schema.check(content)
 
 

@@ -30,6 +30,7 @@ from pyswarm.client.lookups import services_by_name
 from pyswarm.client.retry import is_temporary
 from pyswarm.common import api
 from pyswarm.common.builds.recipe import MAIN
+lazy from pyswarm.client.images.building import Building
 
 _TAG = "latest"
 _IN_ENGINE = "pyswarm-build.invalid"
@@ -71,8 +72,6 @@ class StackBuilds:
         owners, self.hints = built_services(client, stack, desired.name, existing, options, reporter)
         if not owners:
             return
-        from pyswarm.client.images.building import Building  # a stack without builds starts faster without it
-
         inputs = _read_inputs(stack, desired.name, owners)
         jobs = {each: _Job(each) for each in inputs.values()}
         keys = {service_name(desired.name, key): key for key in stack.services}

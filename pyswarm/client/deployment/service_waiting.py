@@ -19,6 +19,8 @@ from pyswarm.client.texts.findings import VOLUME, attention, findings_of, labell
 from pyswarm.client.texts.workloads import schedule_line
 from pyswarm.client.workloads import main_of
 from pyswarm.common import api
+lazy from pyswarm.client.progress.convergence import Convergence
+lazy from pyswarm.client.progress.job import JobProgress
 
 
 class Wait(Protocol):
@@ -46,9 +48,6 @@ def wait_until_converged(
     `unrelated` are kinds of findings that the change cannot cause, and that are left out.
     """
     # These imports take a while, and commands that do not wait need neither.
-    from pyswarm.client.progress.convergence import Convergence
-    from pyswarm.client.progress.job import JobProgress
-
     retried = partial(across_restarts, advice=_hint(reference), warn=reporter.warn)
 
     def read(name: str) -> api.Service | None:

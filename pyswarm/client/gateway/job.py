@@ -1,5 +1,6 @@
 """Tells the CI jobs of a runner apart. They may share a user and a home folder, but must not share a login."""
 
+import hmac
 import os
 
 GITHUB_SECRET_VARIABLE = "ACTIONS_ID_TOKEN_REQUEST_TOKEN"  # noqa: S105 - a variable's name
@@ -11,7 +12,5 @@ def job_key(purpose: str) -> bytes | None:
     """Return 32 bytes that only this job can compute, and that differ for each `purpose`; None outside a job."""
     for name in _SECRET_VARIABLES:
         if secret := os.environ.get(name):
-            import hmac  # commands start faster without OpenSSL's hashes
-
             return hmac.digest(os.fsencode(secret), purpose.encode(), "sha256")
     return None

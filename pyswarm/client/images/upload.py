@@ -7,7 +7,6 @@ from contextlib import AbstractContextManager, suppress
 from functools import partial
 from itertools import chain
 from pathlib import Path
-from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 from core.errors import PyswarmError, Unavailable
@@ -19,9 +18,7 @@ from pyswarm.client.progress.report import Line
 from pyswarm.client.retry import across_restarts
 from pyswarm.common import api
 from pyswarm.common.builds.ticker import ticking
-
-if TYPE_CHECKING:  # it loads an HTTP server
-    from pyswarm.common.builds.push_endpoint import StoredSize
+lazy from pyswarm.common.builds.push_endpoint import StoredSize
 
 IMAGES = ApiPath[list[api.Image]]("/pyswarm/images")
 BLOBS = "/pyswarm/blobs"

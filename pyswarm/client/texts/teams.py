@@ -1,13 +1,11 @@
 """Texts for a team's usage and quota. This module does no I/O."""
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, NamedTuple, cast
+from typing import NamedTuple, cast
 
 from core.units import format_size
 from pyswarm.common import api
-
-if TYPE_CHECKING:  # it imports the model, which slows down the start of a command
-    from core.settings.teams import Resource
+lazy from core.settings.teams import Resource
 
 
 class Amount(NamedTuple):

@@ -3,27 +3,12 @@
 A key is optional if the daemon omits it, if Docker lacks it, or if a command that an upgrade needs reads it from
 an older daemon. Times are texts in the form of RFC 3339, durations are nanoseconds, and sizes are bytes.
 
-Only mypy reads the modules of this package, because creating their classes would slow down each command. At run time
-every shape is `dict`, which is also what the call of a TypedDict returns.
+Only mypy reads the modules of this package, through `__init__.pyi`, because creating their classes would slow down each
+command. At run time every shape is `dict`, which is also what the call of a TypedDict returns.
 """
 
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from pyswarm.common.api.base import *
-    from pyswarm.common.api.cluster import *
-    from pyswarm.common.api.engine import *
-    from pyswarm.common.api.hazards import *
-    from pyswarm.common.api.monitoring import *
-    from pyswarm.common.api.networks import *
-    from pyswarm.common.api.routing import *
-    from pyswarm.common.api.services import *
-    from pyswarm.common.api.specs import *
-    from pyswarm.common.api.storage import *
-    from pyswarm.common.api.teams import *
-else:
-
-    def __getattr__(name: str) -> type:
-        if not name[0].isupper():  # the import system looks up submodules and names such as `__all__`
-            raise AttributeError(name)
-        return dict
+def __getattr__(name: str) -> type:
+    if not name[0].isupper():  # the import system looks up submodules and names such as `__all__`
+        raise AttributeError(name)
+    return dict

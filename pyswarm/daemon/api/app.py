@@ -27,6 +27,7 @@ from pyswarm.daemon.remote.commands import COMMANDS, Commands
 from pyswarm.daemon.versions import GREETING, advertised, check
 from worker.engine_calls.compatibility import UnsupportedCall
 from worker.engine_calls.local_engine import LocalEngine
+lazy from pyswarm.daemon.api import endpoints
 
 _HEADERS = {
     "Docker-Experimental": "false",
@@ -92,8 +93,6 @@ class Dispatcher:
 
     async def _load_all_routes(self) -> None:
         await import_late("pyswarm.daemon.api.endpoints")
-        from pyswarm.daemon.api import endpoints
-
         self._router = endpoints.DISCOVERY_ROUTER if self._is_discovery else endpoints.ROUTER
         self._cancelled_with_client = endpoints.CANCELLED_WITH_CLIENT
         self._has_all_routes = True

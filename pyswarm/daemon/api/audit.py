@@ -8,6 +8,7 @@ from aiohttp.typedefs import Handler, Middleware
 from core.late_imports import import_late
 from core.model import Gateway, Team, User
 from pyswarm.daemon.node_api import NodeApi
+lazy from pyswarm.daemon.api.audited_request import AuditedRequest
 
 _FIRST_CHANGE = re.compile(r"(/v[\d.]+)?/pyswarm/(teams/create|users/create|gateway/update)")
 
@@ -26,8 +27,6 @@ def audited(node: NodeApi) -> Middleware:
         if not is_loaded:
             await import_late("pyswarm.daemon.api.audited_request")
             is_loaded = True
-        from pyswarm.daemon.api.audited_request import AuditedRequest
-
         return await AuditedRequest(node, view, request, is_on).serve(handler)
 
     return middleware

@@ -1,14 +1,15 @@
 """The user of a request that comes through the gateway. Requests on the daemon's own socket have none."""
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from aiohttp import web
 
-if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
-    from core.model import Token
-    from manager.state.store import View
-    from manager.teams.rights import Rights
+from core.model import Token
+lazy from manager.state.store import View
+lazy from manager.teams.rights import Rights
+
+type _Rights = Rights
+"""A dataclass evaluates the types of its fields. This alias keeps a worker from loading the manager's modules."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,7 +18,7 @@ class Caller:
     name: str
     token: Token
     address: str
-    rights: Rights
+    rights: _Rights
 
 
 CALLER: web.RequestKey[Caller] = web.RequestKey("user")

@@ -5,7 +5,7 @@ import re
 import secrets
 import zlib
 from collections.abc import Collection
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from aiohttp import web
 
@@ -21,9 +21,7 @@ from pyswarm.daemon.http.response import JsonCache
 from pyswarm.daemon.node_api import NodeApi
 from pyswarm.daemon.wire.fields import UINT64_MAX
 from worker.engine_calls.local_engine import LocalEngine
-
-if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
-    from manager.control.api import ControlApi, Filters
+lazy from manager.control.api import ControlApi, Filters
 
 MAX_BODY = 3 << 19
 """The maximum size of a body in bytes. A config of 1000 KiB in base64 fits."""

@@ -5,7 +5,7 @@ import os
 import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from aiohttp import web
 from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
@@ -13,21 +13,16 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
-from core.errors import FailedPrecondition, PyswarmError
+from core.errors import FailedPrecondition
 from core.host_port import parse_host_port
+from core.late_imports import import_late
 from core.linux.filesystems import Space
-from core.logs import logger
 from pyswarm.daemon.metrics.containers import SampleCollector
 from worker.usage.meter import Meter
-
-if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
-    from manager.server.manager import Manager
+lazy from manager.server.manager import Manager
+lazy from pyswarm.daemon.metrics import of_manager
 
 _MOST_CONNECTIONS = 8
-_QUORUM_SECONDS = 5.0
-"""Half of Prometheus's default timeout for a scrape."""
-
-log = logger("node")
 
 
 class Observed(Protocol):
@@ -113,42 +108,15 @@ class MetricsServer:
             await self._runner.cleanup()
 
     async def _respond(self, request: web.Request) -> web.Response:
+        if self._node.manager is not None:
+            await import_late("pyswarm.daemon.metrics.of_manager")
         body = generate_latest(self._registry)
         if (manager := self._node.manager) is not None:
-            body += await _of_traffic(manager)
-            body += await _from_leader(manager) if manager.is_leader else b""
+            body += await of_manager.traffic_metrics(manager)
+            body += await of_manager.leader_metrics(manager) if manager.is_leader else b""
         if (meter := self._node.meter) is not None:
             body += await asyncio.to_thread(generate_latest, SampleCollector(await meter.sample(), time.time()))
         return web.Response(body=body, headers={"Content-Type": "text/plain; version=0.0.4"})
-
-
-async def _of_traffic(manager: Manager) -> bytes:
-    from pyswarm.daemon.metrics.routes import TrafficCollector
-
-    return await asyncio.to_thread(generate_latest, TrafficCollector(manager.store, manager.traffic.route_totals()))
-
-
-async def _from_leader(manager: Manager) -> bytes:
-    """Return the metrics of each service and node, or nothing if a quorum does not confirm that they are current."""
-    from pyswarm.daemon.metrics.cluster import LeaderCollector
-    from pyswarm.daemon.metrics.routes import RouteCollector
-    from pyswarm.daemon.metrics.workloads import WorkloadCollector
-
-    try:
-        async with asyncio.timeout(_QUORUM_SECONDS):
-            services = await manager.control.list_services({})
-            routing = await manager.control.routing_status([])
-            autoscaling = await manager.control.autoscale_status([])
-    except (PyswarmError, TimeoutError) as error:
-        log.info("the metrics of services and nodes are left out", reason=str(error) or "no quorum has answered")
-        return b""
-    now = time.time_ns()
-    collectors = (
-        LeaderCollector(manager.store, services),
-        RouteCollector(manager.store, routing, now),
-        WorkloadCollector((service for service, _ in services), autoscaling, now),
-    )
-    return b"".join([await asyncio.to_thread(generate_latest, collector) for collector in collectors])
 
 
 def _handler(server: web.Server) -> asyncio.Protocol:
@@ -190,24 +158,7 @@ class NodeCollector(Collector):
         yield GaugeMetricFamily("swarm_node_manager", "Whether this node is a manager", manager is not None)
         if manager is None:
             return
-        yield GaugeMetricFamily("swarm_manager_leader", "Whether this manager leads", manager.is_leader)
-        yield GaugeMetricFamily("swarm_raft_applied_index", "Index of the last applied log entry", manager.store.index)
-        from pyswarm.daemon.metrics.cluster import total_metrics
-        from pyswarm.daemon.metrics.images import image_metrics
-        from pyswarm.daemon.metrics.precautions import precaution_metrics
-        from pyswarm.daemon.metrics.releases import release_metric
-        from pyswarm.daemon.metrics.routes import certificate_metrics
-        from pyswarm.daemon.metrics.teams import team_metrics
-        from pyswarm.daemon.metrics.volumes import path_metric, volume_metrics
-
-        yield from total_metrics(manager.store)
-        yield from volume_metrics(manager.store, time.time_ns())
-        yield path_metric(manager.store)
-        yield from image_metrics(manager.store)
-        yield release_metric(manager.store)
-        yield from team_metrics(manager.store)
-        yield from precaution_metrics(manager.store)
-        yield from certificate_metrics(manager.store, time.time_ns())
+        yield from of_manager.state_metrics(manager)
 
 
 def _counter(name: str, text: str, label: str, counts: Mapping[str, int]) -> Metric:

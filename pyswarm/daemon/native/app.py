@@ -18,6 +18,7 @@ from worker.executor.backend import Backend
 from worker.executor.execs import UnknownExec
 from worker.task_errors import TaskError, TemporaryError
 from worker.volumes.interfaces import VolumeError
+lazy from pyswarm.daemon.native.late_endpoints import ROUTER
 
 _START_ROUTER = router_of((("GET", "/_ping", system.ping), ("GET", "/info", system.info)))
 
@@ -36,8 +37,6 @@ async def _handle(request: web.Request) -> web.StreamResponse:
     match = await _START_ROUTER.resolve(routed)
     if match.http_exception is not None:
         await import_late("pyswarm.daemon.native.late_endpoints")
-        from pyswarm.daemon.native.late_endpoints import ROUTER
-
         match = await ROUTER.resolve(routed)
     request.match_info.update(match)
     handler: Handler = match.handler if match.http_exception is None else _refuse

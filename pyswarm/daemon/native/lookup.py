@@ -22,7 +22,7 @@ SESSIONS: web.AppKey[dict[str, asyncio.Future[Session | None]]] = web.AppKey("se
 
 
 def current_backend(request: web.Request) -> NativeBackend | None:
-    return cast("NativeBackend | None", request.app[BACKEND]())
+    return cast(NativeBackend | None, request.app[BACKEND]())
 
 
 async def backend_of(request: web.Request) -> NativeBackend:

@@ -41,6 +41,8 @@ from identity.tokens import JoinToken, parse_token
 from proto import ca_pb2 as pb
 from proto.ca_pb2_grpc import BootstrapStub
 from pyswarm.daemon.node.addresses import bootstrap_address
+lazy from manager.control.api import LeaderApi
+lazy from manager.control.remote import RemoteControl
 
 TIMEOUT = 20.0
 """The time limit for each manager in seconds."""
@@ -121,9 +123,6 @@ async def withdraw(managers: Sequence[str], credentials: Credentials) -> None:
 
 async def _remove_node(manager: str, credentials: Credentials) -> None:
     await import_late("manager.control.remote")
-    from manager.control.api import LeaderApi
-    from manager.control.remote import RemoteControl
-
     async with credentials.channel(manager, MANAGER_NAME) as channel:
         await RemoteControl(channel, manager).call(LeaderApi.remove_node, credentials.identity.node_id, force=True)
 

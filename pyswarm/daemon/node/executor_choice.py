@@ -8,6 +8,8 @@ from core.executors import DOCKER, NATIVE
 from core.files import make_private_folder, replace_private_file, sync_folder
 from core.words import pluralize
 from pyswarm.daemon.node.state import StateDir
+lazy from core.model import TaskState
+lazy from worker.database import SqliteDatabase
 
 _MARKER = "native/selected"
 """An empty file. It stays when the node leaves its cluster, like the native executor's volumes."""
@@ -49,9 +51,6 @@ async def select_executor(state: StateDir, executor: str) -> None:
 
 
 async def _unfinished_tasks(state: StateDir) -> int:
-    from core.model import TaskState  # commands import this module, and must start quickly
-    from worker.database import SqliteDatabase
-
     if not state.worker_database.exists():
         return 0
     database = SqliteDatabase(state.worker_database)

@@ -8,7 +8,6 @@ import asyncio
 from collections.abc import Awaitable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from core.clock import SteadyClock
 from core.errors import FailedPrecondition, PyswarmError
@@ -36,9 +35,7 @@ from worker.tasks.worker import Worker
 from worker.volumes.disk import COPIES, Disk
 from worker.volumes.interfaces import VolumeError
 from worker.volumes.local_copy import size_of
-
-if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
-    from manager.server.manager import Manager
+lazy from manager.server.manager import Manager
 
 _ENGINE_SECONDS = 60.0
 _LONGEST_LIST = 300

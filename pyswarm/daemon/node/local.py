@@ -9,7 +9,7 @@ from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from core.changes import Changes
 from core.errors import LEAVE_DELETES, FailedPrecondition, InvalidArgument, PyswarmError, Unavailable
@@ -62,13 +62,15 @@ from worker.executor.backend import Backend
 from worker.network.events import on_routing_change
 from worker.network.state import KnownNetwork
 from worker.usage.meter import Meter
-
-if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
-    from manager.control.api import ControlApi
-    from manager.server.manager import Manager
-    from manager.state.backup import BlobData
-    from manager.state.store import View
-    from manager.streams.node_streams import Streams
+lazy from manager.control.api import ControlApi
+lazy from manager.server.manager import Manager
+lazy from manager.state.backup import BlobData
+lazy from manager.state.store import View
+lazy from manager.streams.node_streams import Streams
+lazy from pyswarm.daemon.node.bootstrap import create_cluster
+lazy from pyswarm.daemon.node.recovery import force_new_cluster, has_lost_quorum, restore, spooled
+lazy from pyswarm.daemon.node.stored_backups import read_snapshots
+lazy from pyswarm.daemon.node.target_recovery import read_plan, recover
 
 _RESUME_RETRY = 5.0
 _QUIET_ATTEMPTS = 3
@@ -302,8 +304,6 @@ class LocalNodeApi:
 
     async def init(self, request: InitRequest) -> str:
         await import_late("pyswarm.daemon.node.bootstrap")
-        from pyswarm.daemon.node.bootstrap import create_cluster
-
         request = _without_aliases(request)
         async with self._change_lock:
             if request.force_new_cluster:
@@ -329,8 +329,6 @@ class LocalNodeApi:
         Other operations are possible while the backup is uploaded.
         """
         await import_late("pyswarm.daemon.node.recovery")
-        from pyswarm.daemon.node.recovery import restore, spooled
-
         request = replace(request, advertise_addr=without_alias(request.advertise_addr))
         request = with_listen_port(request, await self.engine_info())
         self._check_in_no_cluster()
@@ -343,8 +341,6 @@ class LocalNodeApi:
 
     async def plan_recovery(self, request: RecoveryRequest) -> RecoveryPlan:
         await import_late("pyswarm.daemon.node.target_recovery")
-        from pyswarm.daemon.node.target_recovery import read_plan
-
         async with self._change_lock:
             self._check_in_no_cluster()
             try:
@@ -354,8 +350,6 @@ class LocalNodeApi:
 
     async def recover(self, request: RecoveryRequest) -> str:
         await import_late("pyswarm.daemon.node.target_recovery")
-        from pyswarm.daemon.node.target_recovery import recover
-
         request = replace(request, advertise_addr=without_alias(request.advertise_addr))
         request = with_listen_port(request, await self.engine_info())
         async with self._change_lock:
@@ -364,8 +358,6 @@ class LocalNodeApi:
 
     async def stored_backups(self, target: str, name: str) -> Sequence[BackupSnapshot]:
         await import_late("pyswarm.daemon.node.stored_backups")
-        from pyswarm.daemon.node.stored_backups import read_snapshots
-
         return await read_snapshots(self._running_manager().store, target, name, self._state.restic_cache)
 
     async def leave(self, force: bool) -> Sequence[str]:
@@ -517,8 +509,6 @@ class LocalNodeApi:
         If that fails, start the Member again from the state on disk.
         """
         await import_late("pyswarm.daemon.node.recovery")
-        from pyswarm.daemon.node.recovery import force_new_cluster, has_lost_quorum
-
         if self._locked:
             raise SwarmLocked
         self._check_not_removed()

@@ -1,15 +1,12 @@
 """Autolock: encrypt a manager's key file with the cluster's unlock key, and its Raft log with a key from that file."""
 
 import asyncio
-from typing import TYPE_CHECKING
 
 from core.backoff import Backoff
 from core.errors import PyswarmError
 from core.logs import logger
 from pyswarm.daemon.node.keychain import Keychain
-
-if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
-    from manager.server.manager import Manager
+lazy from manager.server.manager import Manager
 
 log = logger("node")
 

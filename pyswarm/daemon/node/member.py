@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial
 from random import Random
-from typing import TYPE_CHECKING
 
 from core.backoff import Backoff
 from core.changes import Changes
@@ -63,10 +62,14 @@ from worker.streams import Serve, StreamServer, connect_port
 from worker.usage.meter import Meter
 from worker.usage.overloads import Overloads
 from worker.usage.server import UsageServer
-
-if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
-    from manager.server.config import Bootstrap
-    from manager.server.manager import Manager
+lazy from manager.dispatcher import RelayProbes
+lazy from manager.server.config import Bootstrap, ManagerConfig
+lazy from manager.server.manager import Manager
+lazy from pyswarm.daemon.leader.backups import BackupFolders, TargetRuns
+lazy from pyswarm.daemon.leader.disk_alarm import DiskAlarm
+lazy from pyswarm.daemon.leader.notifications import Notifications
+lazy from pyswarm.daemon.usage_history.recorder import UsageRecorder
+lazy from pyswarm.daemon.wire.service import read_service_spec
 
 SESSION_WAIT = 5.0
 _OUTAGE_SECONDS = 4.0
@@ -402,10 +405,6 @@ class Member:
         await self._database.close()  # the agent does this too, but only if it has run
 
     def _new_manager(self, bootstrap: bool) -> Manager:
-        from manager.server.config import ManagerConfig  # ManagerRole has loaded these modules
-        from manager.server.manager import Manager
-        from pyswarm.daemon.wire.service import read_service_spec
-
         config = ManagerConfig(
             self._state.raft,
             str(self.addresses.advertised),
@@ -429,31 +428,21 @@ class Member:
 
         async def send_messages() -> None:
             await import_late("pyswarm.daemon.leader.notifications")
-            from pyswarm.daemon.leader.notifications import Notifications
-
             await Notifications(manager, self.disk_hang).run()
 
         async def report_hung_disk() -> None:
             await import_late("pyswarm.daemon.leader.disk_alarm")
-            from pyswarm.daemon.leader.disk_alarm import DiskAlarm
-
             await DiskAlarm(manager.store, self.disk_hang).run()
 
         async def record_usage() -> None:
             await import_late("pyswarm.daemon.usage_history.recorder")
-            from pyswarm.daemon.usage_history.recorder import UsageRecorder
-
             await UsageRecorder(manager).run()
 
         async def probe_relays() -> None:
-            from manager.dispatcher import RelayProbes  # the manager has loaded it
-
             await RelayProbes(manager.store, manager.replicator).run(self.changes)
 
         async def run_on_targets(is_check: bool) -> None:
             await import_late("pyswarm.daemon.leader.backups")
-            from pyswarm.daemon.leader.backups import BackupFolders, TargetRuns
-
             folders = BackupFolders(self._state.cluster_backup, self._config.socket.parent, self._state.restic_cache)
             runs = TargetRuns(manager, self.images, self.identity.node_id, folders)
             await (runs.check(self.changes) if is_check else runs.back_up(self.changes))

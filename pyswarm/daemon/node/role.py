@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from core.backoff import Backoff
 from core.errors import PyswarmError
@@ -14,10 +14,8 @@ from core.logs import logger
 from core.model import Role
 from identity.credentials import Credentials
 from worker.agent import Agent
-
-if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
-    from manager.server.config import Bootstrap
-    from manager.server.manager import Manager
+lazy from manager.server.config import Bootstrap
+lazy from manager.server.manager import Manager
 
 _RETRY, _LONGEST_RETRY = 1.0, 8.0
 """The first and the longest time between attempts to change the role, in seconds."""

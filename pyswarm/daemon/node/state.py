@@ -43,6 +43,7 @@ from pathlib import Path
 from core.errors import LEAVE_DELETES, FailedPrecondition
 from core.files import make_private_folder, replace_private_file, sync_folder
 from pyswarm.daemon.config import NATIVE_SOCKET
+lazy from pyswarm.daemon.node.task_sockets import SocketHolders
 
 NODE_FILE = "node.json"
 LOCK = "lock"
@@ -112,10 +113,6 @@ class StateDir:
     """
 
     def __init__(self, path: Path) -> None:
-        from pyswarm.daemon.node.task_sockets import (
-            SocketHolders,  # commands import this module, and must start quickly
-        )
-
         _check_no_foreign_files(path)
         make_private_folder(path)
         self.path = path

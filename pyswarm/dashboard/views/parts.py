@@ -2,14 +2,11 @@
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Literal
+from typing import Literal, Protocol, Self
 from urllib.parse import quote, urlencode
 
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.usage import NO_USAGE, Usage
-
-if TYPE_CHECKING:
-    from _typeshed import SupportsRichComparison
 
 Tone = Literal["", "good", "busy", "bad", "idle"]
 """What a state means for the user. The browser shows each tone as a colour and a shape."""
@@ -48,12 +45,16 @@ class Context:
         return not self.is_read_only and self.cluster.may_change(name)
 
 
+class Sortable(Protocol):
+    def __lt__(self, other: Self, /) -> bool: ...
+
+
 @dataclass(frozen=True)
 class Column[T]:
     title: str
     show: Callable[[T], Cell]
     """Returns the cell of an item: a text, or the result of `cell`."""
-    order: Callable[[T], SupportsRichComparison] | None = None
+    order: Callable[[T], Sortable] | None = None
     """Returns the value by which the column sorts the items. Without it, users cannot sort by the column."""
     is_number: bool = False
     is_minor: bool = False

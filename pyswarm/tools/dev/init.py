@@ -20,6 +20,7 @@ from pyswarm.daemon.launch import LOG, detached
 from pyswarm.daemon.node.state import DEFAULT_STATE_DIR, NODE_FILE
 from pyswarm.tools.dev.disk import IMAGE
 from pyswarm.tools.dev.shell import run
+lazy from pyswarm.tools.dev.hardened import start_firewall, start_stub_resolver
 
 OWN_FOLDER = "/srv/host"
 """Each host has its own files here, and keeps them when it is off. The user's other folders are the machine's."""
@@ -59,8 +60,6 @@ def main() -> None:
     mount_own_folders(disk)
     Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
     if boot.hardened:
-        from pyswarm.tools.dev.hardened import start_firewall, start_stub_resolver  # slow to import
-
         start_firewall()
         start_stub_resolver()
     if not boot.native:

@@ -17,6 +17,7 @@ from pyswarm.tools.dev.cgroups import HostCgroup
 from pyswarm.tools.dev.host import Host
 from pyswarm.tools.dev.network import Switch
 from pyswarm.tools.dev.shell import LabError
+lazy from worker.network.tunnel.wireguard import find_support  # it can be imported only on Linux
 
 _SUBNET = IPv4Network("10.213.77.0/24")
 _FIRST_HOST_NUMBER = 11
@@ -60,8 +61,6 @@ def host_names(managers: int, workers: int) -> list[str]:
 
 def missing_packages(engine: bool = True, native: bool = False) -> list[str]:
     """Return the packages that this machine lacks for hosts with a Docker Engine, for native hosts, or for both."""
-    from worker.network.tunnel.wireguard import find_support  # it can be imported only on Linux
-
     required = _REQUIRED | (_FOR_ENGINE if engine else {}) | (_FOR_NATIVE if native else {})
     missing = {package for tool, package in required.items() if shutil.which(tool) is None}
     if find_support().is_userspace and shutil.which(USERSPACE) is None:

@@ -11,9 +11,10 @@ import pytest
 from core.model import Certificate, Notifier
 from manager.state.backup import read_copy
 from manager.state.store.kinds import KINDS
+from tests.support.processes.watched_daemon import imports_on_loop
 from tests.support.recordings import scenario
 from tests.support.recordings.comparison import MISSING, Difference, differences
-from tests.support.recordings.nodes import PASSPHRASE, STACK, RecordedNode, Shown
+from tests.support.recordings.nodes import MANAGER, PASSPHRASE, STACK, WORKER, RecordedNode, Shown
 from tests.support.recordings.opening import opened, restored
 from tests.support.recordings.recorder import record
 from tests.support.recordings.recording import RECORDINGS, Recording
@@ -210,7 +211,8 @@ def test_comparison_finds_a_lost_object_a_lost_key_and_a_changed_value() -> None
 @pytest.mark.release
 @pytest.mark.root
 @pytest.mark.programs("restic")
-def test_recorder_records_each_kind_of_this_version(tmp_path: Path) -> None:
+def test_recorder_records_each_kind_and_no_daemon_imports_on_its_loop(tmp_path: Path) -> None:
     recording = Recording("new", tmp_path)
     record(recording, tmp_path)
     assert set(recording.kinds) >= KINDS.keys()
+    assert [imports_on_loop((tmp_path / name / "log").read_text()) for name in (MANAGER, WORKER)] == [[], []]

@@ -18,6 +18,7 @@ from pyswarm.daemon.node import execution, machine, member, volumes
 from tests.support.fakes.fake_executor import FakeContainer, FakeExecutor, Script
 from tests.support.fakes.folder_volumes import FolderVolumes
 from tests.support.processes.engineless_daemon import NoNetworks, NoRelay, SimulatedNetworks
+from tests.support.processes.watched_daemon import watch_imports
 from worker.bulk.port import BulkPort
 
 VOLUMES = "native/volumes"
@@ -74,7 +75,6 @@ def simulate(hostname: str, state: Path) -> None:
         (volumes, "LocalStorage", storage),
         (BulkPort, "connect", refuse_connection),
         (machine, "read_hardware", lambda: machine.Machine(f"machine-{hostname}", hostname, ())),
-        (daemon, "copy_late_modules", lambda: None),  # it takes longer than the rest of a test
         (daemon, "_run_gateway", wait_for_ever),  # its port may be in use
     )
     for owner, name, replacement in replacements:
@@ -84,5 +84,6 @@ def simulate(hostname: str, state: Path) -> None:
 
 if __name__ == "__main__":
     _, name_of_host, *sys.argv[1:] = sys.argv
+    watch_imports()
     simulate(name_of_host, Path(sys.argv[sys.argv.index("--state-dir") + 1]))
     main()

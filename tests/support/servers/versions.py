@@ -29,7 +29,6 @@ THIS_VERSION = version("pyswarm-orchestrator")
 def unpack_last_release(folder: Path) -> Path:
     """Unpack the source of the last release, and return the folder to set as PYTHONPATH."""
     with tarfile.open(_LAST_RELEASE) as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.2 of Debian 12 has no filters
         archive.extractall(folder)
     _write_metadata(folder)
     return folder
@@ -58,6 +57,7 @@ class Daemon:
     script = PROJECT / "tests/support/processes/engineless_daemon.py"
     command: tuple[str, ...] = ("-m", "pyswarm")
     """Python's arguments for a `pyswarm` command."""
+    metrics_addr = ""
 
     def __init__(
         self, name: str, addr: str, folder: Path, source: Path = PROJECT, engine: str = "unix:///none"
@@ -91,7 +91,7 @@ class Daemon:
 
     def launch(self) -> None:
         """Start the daemon without waiting for it."""
-        command = [sys.executable, "-P", str(self.script), self.name, "daemon", "--metrics-addr", ""]
+        command = [sys.executable, "-P", str(self.script), self.name, "daemon", "--metrics-addr", self.metrics_addr]
         command += ["--state-dir", str(self.state), "--socket", str(self._folder / "socket")]
         command += ["--engine", self._engine]
         with (self._folder / "log").open("ab") as log:

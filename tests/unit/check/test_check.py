@@ -28,7 +28,7 @@ def test_check_uses_the_given_data_path_port(monkeypatch, tmp_path):
         tried.append(port)
         return Reply.REFUSED
 
-    monkeypatch.setattr(machine, "quick_findings", quick_findings)
+    monkeypatch.setattr("pyswarm.cli.machine.check.quick_findings", quick_findings)
     monkeypatch.setattr(peer, "_reply", reply)
     flags = ["--engine", f"unix://{tmp_path}/none.sock", "--state-dir", str(tmp_path), "--data-path-port", "4790"]
     cli.main(["check", *flags, "127.0.0.1"], "pyswarm", standalone_mode=False)
@@ -48,7 +48,7 @@ def test_check_for_encrypted_networks_requires_wireguard_and_tries_its_port(monk
     async def reply(address: str, port: Port) -> Reply:
         return Reply.OPEN if port == RELAY else Reply.REFUSED
 
-    monkeypatch.setattr(machine, "quick_findings", lambda *arguments: [])
+    monkeypatch.setattr("pyswarm.cli.machine.check.quick_findings", lambda *arguments: [])
     monkeypatch.setattr(machine, "find_support", lambda userspace: (True, "no module"))
     monkeypatch.setattr(peer, "_reply", reply)
     flags = [

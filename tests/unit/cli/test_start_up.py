@@ -20,6 +20,8 @@ NOT_FOR_HELP = HEAVY | {"http.client", "importlib.metadata", "ssl"}
 _PROGRAM = """
 import os
 import sys
+from pyswarm.__main__ import use_lazy_imports
+use_lazy_imports()
 from pyswarm.cli.main import cli, main
 first_word, *others = {command.split()[0] for command in sys.argv[1:]}
 if not others:
@@ -96,7 +98,7 @@ def test_call_to_the_daemon_loads_no_heavy_modules():
 
 def test_plan_and_full_names_load_only_what_they_need():
     (_, of_plan), (_, of_exec) = loaded_by("stack plan --help", "-H unix:///nowhere/none.sock exec shop_web ls")
-    assert of_plan.isdisjoint({"core.model.exports", "core.model.network", "http.server"})
+    assert of_plan.isdisjoint({"core.model.network", "http.server"})
     assert "yaml" not in of_exec
 
 

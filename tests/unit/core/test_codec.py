@@ -3,7 +3,7 @@
 from dataclasses import is_dataclass
 from typing import get_type_hints
 
-import core.model.exports
+import core.model
 from core.codec import dump, load
 from proto import model_pb2
 
@@ -11,8 +11,8 @@ ZEROS = {bool | None: False, int | None: 0, str | None: ""}
 
 
 def optional_fields():
-    for name in core.model.exports.__all__:
-        kind = getattr(core.model.exports, name)
+    for name in dir(core.model):
+        kind = getattr(core.model, name)
         if is_dataclass(kind) and hasattr(model_pb2, name):
             yield from ((kind, field, ZEROS[hint]) for field, hint in get_type_hints(kind).items() if hint in ZEROS)
 

@@ -5,7 +5,7 @@ prints a line of JSON: an `error` with its `errno`, or Docker's description of t
 For PUT, it first unpacks the archive at standard input.
 """
 
-import bz2  # noqa: F401 - tarfile would import these three later
+import bz2  # noqa: F401 - tarfile would import the decompressors later
 import errno
 import json
 import lzma
@@ -14,6 +14,7 @@ import stat
 import sys
 import tarfile
 import zlib
+from compression import zstd
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -43,7 +44,7 @@ def main(root: str, method: str, path: str, *owner: str) -> None:
             has_responded = True
             if method == "GET":
                 sys.stdout.buffer.writelines(pack(folder, name, packed_name))
-    except (OSError, tarfile.TarError, zlib.error, lzma.LZMAError, ValueError, OverflowError) as error:
+    except (OSError, tarfile.TarError, zlib.error, lzma.LZMAError, zstd.ZstdError, ValueError, OverflowError) as error:
         if has_responded:
             sys.exit(reason_of(error))
         if isinstance(error, OSError) and method != "PUT":

@@ -6,7 +6,6 @@ import threading
 from collections.abc import Callable
 from concurrent.futures import Future
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from core.model.router_settings import AcmeAccount, AcmeSettings
 from core.settings.acme import directory_of, has_consent
@@ -16,10 +15,7 @@ from manager.routing.certificates.acme.libraries import load_libraries
 from manager.routing.settings import change_router, router_of
 from manager.state.replicator import Replicator
 from manager.state.store import Store, Transaction, View
-
-if TYPE_CHECKING:
-    from manager.routing.certificates.acme.authority import Authority
-
+lazy from manager.routing.certificates.acme.authority import Authority
 
 _MAX_REQUESTS = 8
 
@@ -92,8 +88,6 @@ class Account:
 
     async def _open(self, account: AcmeAccount) -> Authority:
         await load_libraries()
-        from manager.routing.certificates.acme.authority import Authority
-
         return Authority(account.directory, self.settings.ca, account.key, account.url)
 
     async def _store_account(self, account: AcmeAccount) -> None:

@@ -5,7 +5,6 @@ import errno
 import secrets
 from collections.abc import Collection
 from contextlib import suppress
-from typing import TYPE_CHECKING
 from urllib.parse import SplitResult, urljoin, urlsplit
 
 import aiohttp
@@ -18,9 +17,7 @@ from core.words import shortened
 from manager.routing.certificates.acme.addresses import Probe, Response, check_records, check_responses
 from manager.routing.certificates.acme.failure import Cause, Failure
 from manager.routing.certificates.acme.libraries import load_libraries
-
-if TYPE_CHECKING:
-    from manager.routing.certificates.acme.lookups import Lookups
+lazy from manager.routing.certificates.acme.lookups import Lookups
 
 _TIMEOUT = 4.0
 """Seconds for all requests to one address."""
@@ -78,8 +75,6 @@ async def wait_for_record(settings: AcmeSettings, record: str, value: str) -> No
 
 async def _lookups(settings: AcmeSettings) -> Lookups:
     await load_libraries()
-    from manager.routing.certificates.acme.lookups import Lookups
-
     return Lookups(settings.resolvers)
 
 

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Collection
 from contextlib import nullcontext, suppress
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from core.clock import SECOND, Clock
 from core.faults import keep_running
@@ -26,9 +26,7 @@ from manager.routing.certificates.pem import leaf_of, names_of, validity_of
 from manager.routing.settings import router_of
 from manager.state.replicator import Replicator
 from manager.state.store import Commit, Store, Transaction
-
-if TYPE_CHECKING:
-    from manager.routing.certificates.acme.authority import Authority
+lazy from manager.routing.certificates.acme.authority import Authority
 
 _ROUTER_TIMEOUT = 20.0
 _ORDER_TIMEOUT = 120.0

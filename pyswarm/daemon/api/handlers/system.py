@@ -20,6 +20,8 @@ from pyswarm.common.json_objects import omit_zero
 from pyswarm.daemon.http.request import ENGINE_VERSION, node_of
 from pyswarm.daemon.node_api import NodeApi
 from pyswarm.daemon.versions import GREETING, MIN_API_VERSION, PYSWARM_VERSION
+lazy from pyswarm.daemon.wire.cluster import show_cluster
+lazy from pyswarm.daemon.wire.tls import rotation_warnings
 
 _TWO_MANAGERS = (
     "WARNING: two managers tolerate no failure: if either fails, the cluster cannot be changed. "
@@ -114,9 +116,6 @@ def _show_data_path_port(node: NodeApi, engine: Mapping[str, Any]) -> api.SwarmI
 
 async def _show_membership(node: NodeApi) -> api.SwarmInfo:
     await import_late("pyswarm.daemon.wire.cluster")  # it loads some of the manager's modules
-    from pyswarm.daemon.wire.cluster import show_cluster
-    from pyswarm.daemon.wire.tls import rotation_warnings
-
     control = node.control()
     cluster, nodes = await control.get_cluster(), await control.list_nodes({})
     managers = sum(member.spec.role is Role.MANAGER for member in nodes)

@@ -184,7 +184,7 @@ def test_permission_error_suggests_root(tmp_path: Path, monkeypatch: pytest.Monk
     def refuse(path: Path) -> None:
         raise PermissionError(errno.EACCES, "Permission denied", str(path))
 
-    monkeypatch.setattr("pyswarm.daemon.node.state.StateDir", refuse)
+    monkeypatch.setattr("pyswarm.cli.cluster.raft.StateDir", refuse)
     assert refusal("check", tmp_path) == f"cannot read {tmp_path}: Permission denied; run this as root"
 
 

@@ -16,7 +16,7 @@ from core.host_port import HostPort
 from core.model import Role
 from identity.files import NodeKeys, save
 from pyswarm.daemon.config import DaemonConfig
-from pyswarm.daemon.node import bootstrap, local
+from pyswarm.daemon.node import local
 from pyswarm.daemon.node.addresses import NodeAddresses
 from pyswarm.daemon.node.local import LocalNodeApi
 from pyswarm.daemon.node.state import NODE_FILE, Membership, StateDir
@@ -75,7 +75,7 @@ class World:
         self.node = LocalNodeApi(config, self.state)
         self.member = FakeMember()
         self.refusal: PyswarmError | None = None
-        monkeypatch.setattr(bootstrap, "create_cluster", self._enter)
+        monkeypatch.setattr("pyswarm.daemon.node.local.create_cluster", self._enter)
         monkeypatch.setattr(local, "join_cluster", self._enter)
         monkeypatch.setattr(local, "Member", lambda *_: self.member)
 

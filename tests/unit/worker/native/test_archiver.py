@@ -39,7 +39,7 @@ def archive_of(file: Path, compression: str) -> bytes:
     return content.getvalue()
 
 
-@pytest.mark.parametrize("compression", ["", "gz", "bz2", "xz"])
+@pytest.mark.parametrize("compression", ["", "gz", "bz2", "xz", "zst"])
 def test_unpacking_imports_nothing(tmp_path: Path, compression: str) -> None:
     (tmp_path / "source").write_text("content")
     description, _ = run_archiver("PUT", tmp_path, archive_of(tmp_path / "source", compression))

@@ -270,12 +270,19 @@ def moving_together(view: View, volume: Volume) -> list[Volume]:
 def used_together(view: View, volume: Volume, counts: Callable[[Volume], bool]) -> list[Volume]:
     """Return the volume, and those that a task or a group uses with it, directly or through others that count."""
     found, unchecked = {volume.id: volume}, [volume]
+    slots_of_services: dict[str, set[int]] = {}
+    checked_slots: set[tuple[str, int]] = set()
     while unchecked:
         for service, slot, mounted in slots_using(view, unchecked.pop().spec.name):
-            for each in {slot} if mounted.is_per_slot else _slots_to_check(view, service):
+            if not mounted.is_per_slot and service.id not in slots_of_services:
+                slots_of_services[service.id] = _slots_to_check(view, service)
+            for each in {slot} if mounted.is_per_slot else slots_of_services[service.id]:
+                if (service.id, each) in checked_slots:
+                    continue
                 bindings = group_bindings(view, service, each) if can_bind(view, service) else []
                 if all(binding.mounted.name != mounted.name for binding in bindings):
                     continue
+                checked_slots.add((service.id, each))
                 for other in (binding.volume for binding in bindings):
                     if other is not None and counts(other) and other.id not in found:
                         found[other.id] = other

@@ -78,8 +78,8 @@ def features() -> tuple[str, ...]:
 def small_mtu(link: NodeLink) -> Iterator[str]:
     if link.mtu < _FULL_MTU:
         yield (
-            f"the link to the other nodes has an MTU of {link.mtu}: use the same MTU on all nodes, or large packets are "
-            "lost"
+            f"the link to the other nodes has an MTU of {link.mtu}: use the same MTU on all nodes, or large packets "
+            "are lost"
         )
 
 

@@ -5,6 +5,7 @@ import sys
 from typing import NoReturn
 
 from pyswarm_orchestrator import PACKAGES
+lazy from core.annotations import free_annotations
 lazy from pyswarm.cli.main import main as run
 
 _COLLECTION_THRESHOLD = 200_000
@@ -22,11 +23,18 @@ def _is_lazy(importer: str | None, _imported: str, _names: tuple[str, ...] | Non
     return (importer or "").partition(".")[0] in _LAZY_IMPORTERS
 
 
+def prepare_daemon_imports() -> None:
+    """Let imports use less memory. They are not lazy, because that would block the daemon's event loop."""
+    free_annotations(kept=["manager.control.api"])  # calls are encoded by the types of their parameters
+
+
 def main() -> NoReturn:
     """Run the command, and exit with its exit code."""
     # Garbage collections during the imports and at the exit would take a fifth of the time of a short command.
     gc.set_threshold(_COLLECTION_THRESHOLD)
-    if "daemon" not in sys.argv:  # a lazy import would block the daemon's event loop
+    if "daemon" in sys.argv:
+        prepare_daemon_imports()
+    else:
         use_lazy_imports()
     try:
         run()

@@ -7,7 +7,9 @@ from pyswarm_orchestrator import PACKAGES
 
 IMPORT_ALL = """
 import importlib, pkgutil, sys
+from pyswarm.__main__ import prepare_daemon_imports
 
+prepare_daemon_imports()
 for package in sys.argv[1:]:
     path = importlib.import_module(package).__path__
     for module in pkgutil.walk_packages(path, f"{package}.", onerror=importlib.import_module):

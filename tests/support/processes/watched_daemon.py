@@ -6,6 +6,8 @@ import runpy
 import sys
 from contextlib import suppress
 
+from pyswarm.__main__ import prepare_daemon_imports
+
 _MARK = "imported on the event loop:"
 
 
@@ -25,5 +27,6 @@ def imports_on_loop(log: str) -> list[str]:
 
 
 if __name__ == "__main__":
+    prepare_daemon_imports()
     watch_imports()
     runpy.run_module("tests.support.processes.engineless_daemon", run_name="__main__")

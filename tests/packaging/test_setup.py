@@ -1,5 +1,7 @@
 """The set-up installs locked versions, and leaves the machine's servers as they were."""
 
+import os
+import subprocess
 import tomllib
 from pathlib import Path
 
@@ -17,6 +19,24 @@ def test_each_development_tool_is_locked_at_an_allowed_version():
     groups = tomllib.loads((PROJECT / "pyproject.toml").read_text())["dependency-groups"]
     tools = [Requirement(entry) for group in groups.values() for entry in group if isinstance(entry, str)]
     assert [tool.name for tool in tools if locked[tool.name] not in tool.specifier] == []
+
+
+@pytest.mark.release
+@pytest.mark.root
+@pytest.mark.timeout(900)
+def test_setup_installs_a_missing_python_that_other_users_can_run(tmp_path):
+    version = (PROJECT / ".python-version").read_text().strip()
+    (tmp_path / f"python{version}").symlink_to("/bin/false")
+    venv = tmp_path / "venv"
+    environment = os.environ | {"PATH": f"{tmp_path}:/usr/bin:/bin", "PYSWARM_VENV": str(venv), "PYTHON": ""}
+    subprocess.run([PROJECT / "scripts/setup", "--quick"], env=environment, check=True)
+
+    program = (
+        "import grpc, sqlite3, ssl, sys; print(sys.base_prefix, bool(ssl.create_default_context().get_ca_certs()))"
+    )
+    command = [venv / "bin/python", "-m", "tests.unprivileged", venv / "bin/python", "-c", program]
+    shown = subprocess.check_output(command, cwd=PROJECT, env={"PATH": "/usr/bin:/bin"}, text=True)
+    assert shown == f"{venv / 'python'} True\n"
 
 
 @pytest.mark.lab

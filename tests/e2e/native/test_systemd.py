@@ -4,22 +4,20 @@ import os
 import re
 import shutil
 import subprocess
-import sysconfig
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from pyswarm.client.archive.build import INSTALL_SCRIPT, own_archive
 from pyswarm.tools.dev.image import FULL_NAME, built_from_busybox
 from tests.support.system.debian_machine import ADDRESS, DebianMachine
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 PROJECT = Path(__file__).parents[3]
-PACKAGES = ("core", "identity", "ingress", "manager", "proto", "pyswarm", "pyswarm_orchestrator", "raft", "worker")
-LIBRARIES = "usr/local/lib/python3/pyswarm"
 IMPORT = f"""
-import pathlib, subprocess
+import pathlib, subprocess, pyswarm_orchestrator
 from worker.executor.native.images.podman import podman_command
 podman = podman_command(pathlib.Path("/var/lib/pyswarm/native/images"))
 subprocess.run([*podman, "import", "-", "{FULL_NAME}"], check=True)
@@ -38,20 +36,20 @@ def copy_programs(disk: Path, *programs: str) -> None:
 
 @pytest.fixture
 def machine(tmp_path: Path) -> Iterator[DebianMachine]:
-    """Yield a machine with this tree's code and unit. Building the Debian package would take much longer."""
+    """Yield a machine with this tree's archive and unit. The Debian package would also need its programs from apt."""
     machine = DebianMachine(tmp_path / "disk")
     machine.install_system()
-    (machine.disk / LIBRARIES).mkdir(parents=True)
-    sources = (f"{sysconfig.get_path('purelib')}/.", *(PROJECT / name for name in PACKAGES))
-    subprocess.run(["cp", "-a", *sources, machine.disk / LIBRARIES], check=True)
+    architecture = subprocess.check_output(["dpkg", "--print-architecture"], text=True).strip()
+    (machine.disk / "root/archive.tar.gz").write_bytes(own_archive(architecture))
     copy_programs(machine.disk, "/usr/bin/conmon", "/usr/bin/crun", "/usr/bin/podman")
     command = machine.disk / "usr/local/bin/pyswarm"
-    command.write_text(f'#!/bin/sh\nPYTHONPATH=/{LIBRARIES} PYSWARM_EXECUTOR=native exec python3 -m pyswarm "$@"\n')
+    command.write_text('#!/bin/sh\nPYSWARM_EXECUTOR=native exec /opt/pyswarm/bin/pyswarm "$@"\n')
     command.chmod(0o755)
     unit = (PROJECT / "pyswarm/daemon/pyswarm.service").read_text()
     (machine.disk / "etc/systemd/system/pyswarm.service").write_text(unit)
     try:
         machine.boot()
+        machine.run("sh", "-c", INSTALL_SCRIPT.read_text(), "install.sh", "/root/archive.tar.gz", "/opt/pyswarm")
         yield machine
     finally:
         machine.poweroff()
@@ -65,7 +63,7 @@ def test_containers_outlive_the_unit_and_get_their_stop_signal_at_a_shutdown(mac
         return pyswarm("service", "ps", "--no-trunc", "--format={{.CurrentState}} {{.Error}}", "db")
 
     machine.run("groupadd", "pyswarm")
-    machine.run("env", f"PYTHONPATH=/{LIBRARIES}", "python3", "-c", IMPORT, input=built_from_busybox())
+    machine.run("/opt/pyswarm/current/bin/python3", "-c", IMPORT, input=built_from_busybox())
     machine.run("systemctl", "enable", "--now", "pyswarm")
     machine.run("/usr/local/bin/pyswarm", "init", "--advertise-addr", ADDRESS)
     script = "trap 'sleep 1; echo stop >> /out/log; exit 5' USR1; echo start >> /out/log; while :; do sleep 0.2; done"

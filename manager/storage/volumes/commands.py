@@ -143,7 +143,7 @@ def _share_plan(tx: Transaction, volume: Volume) -> None:
     for service, slot, _ in list(slots_using(tx, volume.spec.name)):
         for name in problems.left_out_of_backups(tx, service, slot):
             if (other := tx.named(Volume, name)) is not None:
-                tx.change(other, spec=replace(other.spec, labels={**other.spec.labels, **plan}))
+                tx.change(other, spec=replace(other.spec, labels=other.spec.labels | plan))
 
 
 def _adopt(tx: Transaction, request: _Request) -> None:

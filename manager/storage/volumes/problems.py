@@ -367,7 +367,7 @@ def left_out_of_backups(view: View, service: Service, slot: int = 1) -> list[str
     has_backups, left_out = False, []
     for mounted in volumes_of_slot(view, service, slot):
         stored = view.named(Volume, mounted.name) or Volume(spec=VolumeSpec(mounted.name))
-        volume = replace(stored, mount_labels=mounted.labels)
+        volume = replace(stored, mount_labels=frozendict(mounted.labels))
         labels = replace(volume, default_backup=default_backup(view, volume)).labels
         if mounted.is_read_only or mounted.options != "" or policy_of(view, labels) is Policy.ANY:
             continue

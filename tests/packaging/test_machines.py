@@ -20,7 +20,8 @@ from tests.support.lab.images import BUILD, build_images
 from tests.support.servers.engine import PrivateEngine
 from tests.support.system.cgroups import SEPARATE_CONTROLLERS
 from tests.support.system.debian_machine import ADDRESS, RECIPE, SERVE, DebianMachine, build_package, with_version
-from tests.support.system.new_machines import provide_packages, provide_wheels, python_of
+from tests.support.system.downloads import provide_downloads
+from tests.support.system.new_machines import provide_packages
 from tests.support.system.ssh import Laptop
 from tests.support.waiting import wait_for
 
@@ -201,16 +202,14 @@ class Machines:
             self.docker("stop", "-t", "60", *running)
 
     def offer_downloads(self) -> None:
-        """Add folders to the machines' image that stand for Debian's mirror and PyPI."""
+        """Add folders to the machines' image that stand for Debian's mirror, conda-forge and PyPI."""
         disk = self.project.with_name("downloads")
         disk.mkdir()
         (archive,) = build_images(str(RECIPE))
-        read = ("./etc/apt", "./usr/bin/python3", "./var/lib/dpkg/status")
+        read = ("./etc/apt", "./var/lib/dpkg/status")
         subprocess.run(["tar", "-C", disk, "-xf", archive, *read], check=True)
-        provide_packages(disk, ["apt-get"], ["binutils"])
-        provide_wheels(disk, python_of(disk), disk.parent, tools=("uv", "hatchling"))
-        (disk / "etc/profile.d").mkdir()
-        (disk / "etc/profile.d/uv.sh").write_text("export UV_OFFLINE=1 UV_FIND_LINKS=/srv/wheels\n")
+        provide_packages(disk, ["apt-get"], ["python3-venv"])
+        provide_downloads(disk)
         self.docker("create", "--name", "offering", RECIPE.name)
         self.docker("cp", f"{disk}/.", "offering:/")
         self.docker("commit", "offering", RECIPE.name)

@@ -16,9 +16,9 @@ is_running() { # succeeds if the command line of any process names this Python
     grep -qsF "$1/bin/python3" /proc/[0-9]*/cmdline
 }
 
-remove_unused_versions() { # keeps the current one, the one in $1, and those that run
+remove_unused_versions() { # keeps the current one, and those that run
     for version in "$home"/versions/*; do
-        if ! [ "$version" -ef "$home/current" ] && ! [ "$version" -ef "$1" ] && ! is_running "$version"; then
+        if ! [ "$version" -ef "$home/current" ] && ! is_running "$version"; then
             rm -rf "$version"
         fi
     done
@@ -56,15 +56,14 @@ replace_link() { # replace_link TARGET LINK
 mkdir -p "$home/versions" "$home/bin"
 exec 9<"$home/versions"
 flock 9
-former=$home/$(readlink "$home/current" || echo current)
-remove_unused_versions "$former" # makes room, also after an interrupted installation
-trap 'remove_unused_versions "$former"' EXIT
+remove_unused_versions # makes room, also after an interrupted installation
 
-unpacked=$(mktemp -d "$home/versions/new-XXXXXX")
-tar -xzmf "$archive" --no-same-owner -C "$unpacked" || fail "The archive is incomplete, or the disk is full."
-name=$(cat "$unpacked/PYSWARM_VERSION")-${unpacked##*-}
+new=$(mktemp -d "$home/versions/new-XXXXXX")
+trap '[ "$new" -ef "$home/current" ] || rm -rf "$new"' EXIT
+tar -xzmf "$archive" --no-same-owner -C "$new" || fail "The archive is incomplete, or the disk is full."
+name=$(cat "$new/PYSWARM_VERSION")-${new##*-}
+mv -T "$new" "$home/versions/$name"
 new=$home/versions/$name
-mv -T "$unpacked" "$new"
 chmod 755 "$new"
 link_ca_certificates "$new"
 write_command "$new"

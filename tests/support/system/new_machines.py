@@ -19,7 +19,6 @@ from tests.support.system.debian_13 import debian_13_apt
 from tests.support.system.debian_machine import DebianMachine
 from tests.support.system.ssh import Laptop, new_key
 
-LOCK = Path(__file__).parents[3] / "requirements.lock"
 _FOR_EVERY_NODE = (
     "apparmor",
     "ca-certificates",
@@ -100,13 +99,13 @@ def provide_packages(disk: Path, apt: Sequence[str], offers: Sequence[str], acti
     (disk / "etc/apt/sources.list").write_text("deb [trusted=yes] file:/srv/debs ./\n")
 
 
-def provide_wheels(disk: Path, python: str, cache: Path, tools: Sequence[str] = ()) -> None:
-    """Give a machine's pip a folder with the packages that it may need."""
+def provide_wheels(disk: Path, python: str, cache: Path, lock: Path) -> None:
+    """Give a machine's pip a folder with the libraries in `lock`, and what builds them."""
     wheels = cache / f"wheels-{python}"
     if not wheels.exists():
         pip = (sys.executable, "-m", "pip", "download", "-q", "-d", wheels)
-        subprocess.run([*pip, f"--python-version={python}", "--no-deps", "-r", LOCK], check=True)
-        subprocess.run([*pip, "setuptools", "wheel", *tools], check=True)
+        subprocess.run([*pip, f"--python-version={python}", "--no-deps", "-r", lock], check=True)
+        subprocess.run([*pip, "setuptools", "wheel"], check=True)
     shutil.copytree(wheels, disk / "srv/wheels", dirs_exist_ok=True)
     (disk / "etc/pip.conf").write_text("[global]\nno-index = true\nfind-links = /srv/wheels\n")
 

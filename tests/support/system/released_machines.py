@@ -10,19 +10,20 @@ from pathlib import Path
 from pyswarm.client.connection import Client
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.tools.dev.image import built_from_busybox
-from tests.support.servers.versions import unpack_last_release
-from tests.support.system.new_machines import LOCK, Machines, provide_wheels, python_of
+from tests.support.servers.versions import PROJECT, unpack_last_release
+from tests.support.system.new_machines import Machines, provide_wheels, python_of
 from tests.support.system.ssh import Laptop
 
 MANAGERS = ("m1", "m2", "m3")
 WORKERS = ("w1", "w2")
+_LOCK = PROJECT / "tests/released/requirements.lock"
 
 
 def released_client(folder: Path) -> str:
     """Install the last release beside this version's libraries, and return its command."""
     pip = (sys.executable, "-m", "pip", "install", "-q", "--no-deps", "--target", folder / "installed")
     source = unpack_last_release(folder / "source")
-    shutil.copy(LOCK, source)  # the archive has none
+    shutil.copy(_LOCK, source)  # the archive has none
     subprocess.run([*pip, source], check=True)
     program = folder / "pyswarm"
     program.write_text(f'#!/bin/sh\nPYTHONPATH={folder}/installed exec {sys.executable} -P -m pyswarm "$@"\n')
@@ -44,7 +45,7 @@ def add_machines(machines: Machines, *names: str) -> None:
     """Boot machines with the image `app`, and with what the last release installs: venv, and libraries from PyPI."""
     for name in names:
         machine = machines.new(name, offers=["python3-venv"])
-        provide_wheels(machine.disk, python_of(machine.disk), machine.disk.parent)
+        provide_wheels(machine.disk, python_of(machine.disk), machine.disk.parent, _LOCK)
         machine.run("docker", "import", "-", "app", input=built_from_busybox())
 
 

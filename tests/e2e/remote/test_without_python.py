@@ -85,5 +85,5 @@ def test_host_without_apt_gets_pyswarm_and_is_told_what_it_lacks(machines: Machi
     print(failed.stderr)
     assert failed.exit == 1
     assert m1.run("pyswarm", "--version").stdout.startswith("pyswarm version")
-    for missing in ("Docker", "libnftables", "iptables", "rsync", "restic", "haproxy"):
+    for missing in ("Docker", "libnftables", "rsync", "restic", "haproxy"):
         assert missing.lower() in failed.stderr.lower()

@@ -40,7 +40,7 @@ _RESUME_WAIT = 10.0
 """The longest time in seconds for which the calls of tasks wait while the node's services start."""
 _RESUME_POLL = 0.05
 _GATEWAY_POLL = 1.0
-_IMPORTED_BY_FUNCTIONS = ("cryptography.hazmat.backends.openssl", "encodings.idna")
+_IMPORTED_BY_FUNCTIONS = ("array", "cryptography.hazmat.backends.openssl", "encodings.idna")
 """By those of libraries. tests/api/managers/test_late_imports.py names missing ones."""
 
 log = logs.logger("node")

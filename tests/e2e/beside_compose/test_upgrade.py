@@ -41,7 +41,7 @@ def test_data_of_the_last_release_survives_the_upgrade_and_a_reboot(tmp_path: Pa
 def test_what_a_task_of_the_last_release_has_saved_in_a_single_file_is_kept(tmp_path: Path) -> None:
     source = unpack_last_release(tmp_path / "released")
     (tmp_path / "settings.txt").write_text("first\n")
-    service = f"{{image: busybox, command: sleep 1000, init: true, volumes: [./settings.txt:/settings]}}"
+    service = "{image: busybox, command: sleep 1000, init: true, volumes: [./settings.txt:/settings]}"
     (tmp_path / "compose.yaml").write_text(f"services: {{app: {service}}}")
     with new_hosts(managers=1, workers=0) as cluster:
         cluster.form_from(source)

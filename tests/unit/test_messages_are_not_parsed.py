@@ -28,7 +28,6 @@ ALLOWED = {
     "pyswarm/client/deployment/release_waiting.py": _LAYOUT,
     "pyswarm/client/errors.py": _LAYOUT,
     "pyswarm/client/formatting.py": _LAYOUT,
-    "pyswarm/client/hosts/shell.py": _FOREIGN,
     "pyswarm/client/registry_auth.py": _FOREIGN,
     "pyswarm/daemon/access/issuers.py": _FOREIGN,
     "pyswarm/client/ssh/dialer.py": _FOREIGN,

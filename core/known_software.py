@@ -1,7 +1,7 @@
 """The table of what pyswarm knows about particular programs. No other module names their ports or folders."""
 
 import re
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
@@ -27,6 +27,8 @@ class Software(NamedTuple):
     """Whether it files its data under its host name, and starts empty under another one."""
     is_public: bool = False
     """Whether clients outside the cluster are usual, such as those of a broker or of web pages."""
+    servers: tuple[str, ...] = ()
+    """The file names of its server's program."""
 
 
 STORES = (
@@ -36,9 +38,16 @@ STORES = (
         images=("postgres", "postgresql", "postgis", "pgvector", "timescaledb", "timescaledb-ha"),
         folders=r"/var/lib/postgresql(/[\d.]+)?(/(data|docker|main|pgdata))*|/bitnami/postgresql|/home/postgres/pgdata(/data)?",
         folder_variable="PGDATA",
+        servers=("postgres",),
     ),
-    Software("MySQL", (3306, 33060), ("mysql", "mariadb", "percona"), r"/var/lib/mysql|/bitnami/(mysql|mariadb)"),
-    Software("MongoDB", (27017,), ("mongo", "mongodb"), r"/data/db|/bitnami/mongodb"),
+    Software(
+        "MySQL",
+        (3306, 33060),
+        ("mysql", "mariadb", "percona"),
+        r"/var/lib/mysql|/bitnami/(mysql|mariadb)",
+        servers=("mysqld", "mariadbd"),
+    ),
+    Software("MongoDB", (27017,), ("mongo", "mongodb"), r"/data/db|/bitnami/mongodb", servers=("mongod",)),
     Software("SQL Server", (1433,)),
     Software("Oracle", (1521,)),
     Software("CockroachDB", (26257,), ("cockroach",)),
@@ -54,7 +63,7 @@ STORES = (
     Software("ClickHouse", images=("clickhouse", "clickhouse-server")),
     Software("InfluxDB", images=("influxdb",), setup_ports=(9999,)),
     Software("Prometheus", images=("prometheus",), is_public=True),
-    Software("Redis", (6379,), ("redis", "valkey", "keydb")),
+    Software("Redis", (6379,), ("redis", "valkey", "keydb"), servers=("redis-server", "valkey-server", "keydb-server")),
     Software("Memcached", (11211,), ("memcached",)),
     Software(
         "RabbitMQ", (5672,), ("rabbitmq",), early_ports=(4369, 25672, 15672, 15692), needs_hostname=True, is_public=True
@@ -105,6 +114,19 @@ def is_data_directory(path: str, image: str = "") -> bool:
 def software_of(image: str) -> Software | None:
     name = re.split("[:@]", image.rpartition("/")[2])[0]
     return next((software for software in (*STORES, _PROXIES) if name in software.images), None)
+
+
+def server_of(image: str, command: Sequence[str]) -> Software | None:
+    """Return the store whose server the command starts; None for another program, such as its tool for dumps."""
+    known = software_of(image)
+    if known is None or known not in STORES:
+        return None
+    has_only_flags = not command or command[0].startswith("-")
+    return known if has_only_flags or PurePosixPath(command[0]).name in known.servers else None
+
+
+def is_official_postgres(image: str) -> bool:
+    return _OFFICIAL_POSTGRES.fullmatch(image) is not None
 
 
 def is_postgres_from_18(image: str) -> bool:

@@ -31,7 +31,7 @@ from manager.storage.volumes import problems
 
 _LONGEST_LIST = 200
 """In bytes."""
-_LEAVE_DATA = "To continue without that data, which is not deleted, add `--leave-data {}`"
+LEAVE_DATA = "To continue without that data, which is not deleted, add `--leave-data {}`"
 
 
 def mount_settings(view: View, proposal: Proposal) -> Iterator[Hazard]:
@@ -68,7 +68,7 @@ def _refusal(volume: str, service: Service, target: str) -> str:
     mounts = (mount for mount in service.spec.task.container.mounts if normal_path(mount.target) == target)
     if any(mount.volume is not None and PROJECT_PATH in mount.volume.labels for mount in mounts):
         return ""
-    return _LEAVE_DATA.format(volume)
+    return LEAVE_DATA.format(volume)
 
 
 def _changed_mounts(view: View, proposal: Proposal, old: Service, new: Service) -> Iterator[Hazard]:
@@ -81,7 +81,7 @@ def _changed_mounts(view: View, proposal: Proposal, old: Service, new: Service) 
         starts_empty = _loses_database(new, mount, kept)
         if kept:
             texts = _changes_of_kept(new.spec.name, mount, kept, added_targets)
-            refusal = _LEAVE_DATA.format(mount.name) if starts_empty else ""
+            refusal = LEAVE_DATA.format(mount.name) if starts_empty else ""
             yield from (Hazard(HazardCode.HIDDEN, text, refusal) for text in texts)
             continue
         place = _hosts(mount) if mount.is_local else "the storage behind it"

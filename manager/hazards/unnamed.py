@@ -4,15 +4,16 @@ from collections.abc import Iterator
 from itertools import product
 from posixpath import normpath
 
+from core.known_software import server_of
 from core.model import MountType, Service, ServiceSpec, Task, Volume
 from core.settings.hazards import HazardCode, on_unnamed_volume
 from core.settings.service import settings_of
 from core.settings.unnamed_volumes import is_unnamed
 from core.settings.volumes import Policy
 from manager.hazards.proposal import Hazard, Proposal, promotions, service_changes, services_named
-from manager.hazards.services import mount_targets, restarted_services, running_tasks
+from manager.hazards.services import LEAVE_DATA, mount_targets, restarted_services, running_tasks
 from manager.hazards.writers import is_same_program
-from manager.rules.bindings import policy_of
+from manager.rules.bindings import policy_of, size_of
 from manager.rules.mounts import is_at, is_covered, unnamed_volumes
 from manager.rules.sidecars import is_sidecar
 from manager.state.store import View
@@ -37,6 +38,26 @@ def hidden(view: View, proposal: Proposal) -> Iterator[Hazard]:
             yield _refusal(volume, f"{new.spec.name} does not get", successor)
 
 
+def more_replicas(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    """Yield a hazard if a single replica with such data gets others beside it. Refuse this for a database."""
+    for old, new in service_changes(view, proposal):
+        if old is None or size_of(view, old) != 1 or size_of(view, new) <= 1:
+            continue
+        container = new.spec.task.container
+        server = server_of(container.image, container.command + container.args)
+        is_refused = server is not None and bool(server.folders) and not proposal.shares_data
+        for volume in _with_data(view, proposal, new):
+            if is_covered(volume.spec.name, new.spec.task):
+                continue
+            yield Hazard(
+                HazardCode.SPLIT,
+                f"the further replicas of {new.spec.name} start without the data in volume {volume.spec.name}, and "
+                "their clients see other data. Keep a database at one replica; for files, mount a named volume",
+                "To continue anyway, add --share-data" if is_refused else "",
+                service=new.spec.name,
+            )
+
+
 def _with_data(view: View, proposal: Proposal, service: Service) -> list[Volume]:
     volumes = (volume for _, volume in unnamed_volumes(view, service) if volume.has_data and not volume.removed)
     needed = (volume for volume in volumes if policy_of(view, volume.labels) is not Policy.ANY)
@@ -53,9 +74,7 @@ def _refusal(volume: Volume, cause: str, successor: str) -> Hazard:
             f"`pyswarm volume adopt {successor} --node {volume.hostname} --copy {name}`"
         )
     message = f"{cause} the data in volume {name}. To keep it, first {advice}"
-    return Hazard(
-        HazardCode.HIDDEN, message, f"To continue without that data, which is not deleted, add `--leave-data {name}`"
-    )
+    return Hazard(HazardCode.HIDDEN, message, LEAVE_DATA.format(name))
 
 
 def deleted(view: View, proposal: Proposal) -> Iterator[Hazard]:

@@ -147,7 +147,7 @@ def mixed_data(view: View, proposal: Proposal) -> Iterator[Hazard]:
         replaced = partners.names_of([volume, *partners.changed_with(view, command)])
         for name in replaced:
             for mount in written_with(view, name):
-                if mount.name not in replaced and not {name, mount.name} <= forgotten:
+                if mount.name not in (*replaced, command.copy_id) and not {name, mount.name} <= forgotten:
                     yield Hazard(HazardCode.SPLIT, _on_kept_data(command, volume, mount))
 
 

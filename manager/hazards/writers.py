@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from core.docker.images import is_cluster_image
 from core.errors import FailedPrecondition
-from core.known_software import is_scratch_folder
+from core.known_software import is_scratch_folder, server_of
 from core.model import Service, ServiceMode, ServiceSpec, Volume
 from core.settings.hazards import SHARE_DATA, HazardCode
 from core.settings.labels import IMAGE
@@ -55,7 +55,7 @@ def second_writers(view: View, proposal: Proposal) -> Iterator[Hazard]:
             sharing = f". If several writers are safe, label it {SHARING}=all" if writer.mount.is_volume else ""
             yield Hazard(
                 HazardCode.SECOND_WRITER,
-                f"{', '.join(sorted(twins))} run the same image and command on {writer.mount}. Two copies of a "
+                f"{', '.join(sorted(twins))} run the same program on {writer.mount}. Two copies of a "
                 f"database damage its data: give each its own volume{sharing}",
                 _refusal_for_database(proposal, writer),
             )
@@ -117,6 +117,10 @@ def _is_renamed(writer: _Writer, former: _Writer) -> bool:
 
 
 def is_same_program(one: ServiceSpec, other: ServiceSpec) -> bool:
+    """Return whether both have the same image and command, or start the same database's server with any flags."""
+    server = server_of(one.task.container.image, _command(one))
+    if server is not None and server == server_of(other.task.container.image, _command(other)):
+        return True
     return _command(one) == _command(other) and not _image_names(one).isdisjoint(_image_names(other))
 
 

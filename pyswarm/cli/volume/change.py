@@ -86,7 +86,8 @@ def _adopted_with(client: Client, volume: api.Volume, before: list[api.Volume]) 
         for other in before
         if other["Name"] != volume["Name"] and set(other["Services"]).intersection(volume["Services"])
     }
-    return sorted(name for name, old in generations.items() if read_volume(client, name)["Generation"] > old)
+    others = (find_volume(client, name) for name in sorted(generations))  # an adopted unnamed volume is gone
+    return [other["Name"] for other in others if other and other["Generation"] > generations[other["Name"]]]
 
 
 @command("forget", "Start the volumes' tasks again with empty volumes, on any node. No data is deleted.")

@@ -76,7 +76,7 @@ def converted(
     sources = {absolute(path, stack.folder, stack.variables): path for path in leave_data}
     mounted = {source for source in sources for bind in binds if Path(source).is_relative_to(bind.source)}
     forced = [PurePosixPath(source) for source in mounted if os.path.lexists(source)]
-    known = {*map(str, forced), *(bind.source for bind in binds)}
+    known = {*map(str, forced), *(bind.source for bind in all_binds)}
     unmounted = {sources[source] for source in sources.keys() - known}
     if unknown := unmounted - {volume["Name"] for volume in state.volumes}:
         raise InvalidArgument(

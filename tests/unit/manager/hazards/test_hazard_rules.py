@@ -109,6 +109,61 @@ def test_postgres_that_runs_an_earlier_latest_can_be_deployed_again(cluster):
     assert not judge(cluster, "settings", service("db", OLD_LAYOUT, image="postgres"))
 
 
+@pytest.mark.parametrize(
+    ("copy", "expected"),
+    [
+        ({"image": "postgres:17", "args": ("-c", "fsync=on")}, "refused"),
+        ({"image": "postgis/postgis:17", "args": ("/usr/bin/postgres", "-c", "fsync=on")}, "refused"),
+        ({"image": "postgres:17", "args": ("pg_dump",)}, "silent"),
+        ({"image": "busybox"}, "silent"),
+    ],
+)
+def test_second_server_on_a_database_is_refused_with_any_flags(cluster, copy, expected):
+    cluster.deploy(service("db", OLD_LAYOUT, image="postgres:17"))
+    assert outcome(judge(cluster, "second-writer", service("copy", OLD_LAYOUT, **copy))) == expected
+
+
+def postgres(tag, target, directory="", subpath=""):
+    volume = replace(mount(), target=f"/var/lib/postgresql{target}", volume=VolumeOptions(subpath=subpath))
+    return service("db", volume, image=f"postgres:{tag}", env=(f"PGDATA={directory}",) if directory else ())
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "is_refused"),
+    [
+        (postgres("17", "/data"), postgres("17", "/data", "/var/lib/postgresql/data/pgdata"), True),
+        (postgres("17", "/data", "/var/lib/postgresql/data/pgdata"), postgres("17", "/data"), True),
+        (postgres("17", "/data"), postgres("17", ""), True),
+        (postgres("17", "/data"), postgres("18", ""), True),
+        (postgres("latest", "/data"), postgres("latest", ""), True),
+        (postgres("17", "/data"), postgres("17", "/data", subpath="17"), True),
+        (postgres("17", "/data"), postgres("17.2", "/data", "/var/lib/postgresql/data/"), False),
+        (postgres("17", "/data"), postgres("17", "/pgdata", "/var/lib/postgresql/pgdata"), False),
+        (postgres("latest", ""), postgres("18", "", "/var/lib/postgresql/18/docker"), False),
+    ],
+)
+def test_postgres_must_find_its_data_in_the_volume_again(cluster, old, new, is_refused):
+    cluster.deploy(old)
+    assert any(hazard.refusal for hazard in judge(cluster, "hidden", new)) == is_refused
+    assert not judge(cluster, "hidden", new, left_data=["data"])
+
+
+@pytest.mark.parametrize(
+    ("spec", "expected"),
+    [
+        (postgres("17", "/data", "/pgdata"), "refused"),
+        (postgres("17", "/data", "/var/lib/postgresql/pgdata"), "refused"),
+        (postgres("17", "/data", "/var/lib/postgresql/data/pgdata"), "silent"),
+        (postgres("18", "/other", "/var/lib/postgresql/pgdata"), "silent"),
+        (service("db", Mount(MountType.TMPFS, "", "/pg"), image="postgres:17", env=("PGDATA=/pg",)), "silent"),
+    ],
+)
+def test_data_directory_in_the_container_s_own_files_is_refused(cluster, spec, expected):
+    assert outcome(judge(cluster, "settings", spec)) == expected
+    cluster.deploy(spec)
+    assert not judge(cluster, "settings", spec)
+
+
 def test_folder_with_a_home_counts_like_a_volume(cluster):
     cluster.deploy(service("db", FOLDER))
     home = HostPath("p", spec=HostPathSpec("/srv/data"), node_id="a", hostname="a", is_home=True)

@@ -226,6 +226,15 @@ def test_changes_that_would_hide_the_data_are_refused():
         validate_service_spec(using(mount(NAME)))
 
 
+@pytest.mark.parametrize(("image", "is_refused"), [("postgres:17", True), ("blog:1", False)])
+def test_second_replica_beside_the_data_is_announced_and_refused_for_a_database(image, is_refused):
+    site, _ = with_upload(blog(image))
+    scaled = {"web": blog(image, replicas=2)}
+    (hazard,) = (item for item in hazards_of(site.store, Proposal(scaled)) if item.code == "split")
+    assert (NAME in hazard.message, bool(hazard.refusal)) == (True, is_refused)
+    assert not refusals(site, specs=scaled, shares_data=True)
+
+
 def test_canary_is_refused_beside_the_only_task_that_can_have_the_data():
     def with_canary(image, *mounts):
         return blog(image, *mounts, host="shop.test", labels={"pyswarm.canary.steps": "20"})

@@ -103,7 +103,6 @@ step groupadd --force --system {SOCKET_GROUP}
 step systemctl unmask pyswarm.service # the removal of the Debian package masks it
 test -n "$is_edited" || put pyswarm.service $unit
 put needrestart.conf /etc/needrestart/conf.d/pyswarm.conf
-put sysctl.conf /etc/sysctl.d/zz-pyswarm.conf
 step systemctl daemon-reload
 step systemctl enable pyswarm.service
 ln -sf $home/bin/pyswarm /usr/local/bin/pyswarm

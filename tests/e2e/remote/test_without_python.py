@@ -11,7 +11,7 @@ import pytest
 from pyswarm.tools.dev.image import built_from_busybox
 from tests.support.checkout import ROOT, copy_checkout
 from tests.support.lab.cluster import fetch
-from tests.support.system.debian_machine import DebianMachine, build_package
+from tests.support.system.debian_machine import build_package
 from tests.support.system.new_machines import Machines, laptop, machines
 from tests.support.system.ssh import Laptop
 from tests.support.waiting import wait_for
@@ -28,7 +28,6 @@ services:
     deploy: {replicas: 2}
 """
 PAGE = "<h1>Hello from pyswarm</h1>"
-FORWARDING = "/proc/sys/net/ipv4/ip_forward"
 
 
 def install_client_from_wheel(laptop: Laptop, folder: Path) -> None:
@@ -46,12 +45,6 @@ def shop_page(address: str, root: Path) -> str:
     return subprocess.run([*curl, "https://shop.test"], capture_output=True, text=True).stdout
 
 
-def keeps_forwarding(host: DebianMachine) -> bool:
-    (host.disk / "etc/sysctl.d/99-image.conf").write_text("net.ipv4.ip_forward=0\n")
-    host.run("/lib/systemd/systemd-sysctl", "--prefix=/net/ipv4/ip_forward")
-    return host.run("cat", FORWARDING).stdout == "1\n"
-
-
 @pytest.mark.parametrize("debian_13", [False, True], ids=["debian_12", "debian_13"])
 def test_wheel_and_package_set_up_hosts(machines: Machines, laptop: Laptop, tmp_path: Path, debian_13: bool) -> None:
     engine = ("docker.io", "docker-cli", "docker-buildx") if debian_13 else ("docker.io",)
@@ -64,7 +57,6 @@ def test_wheel_and_package_set_up_hosts(machines: Machines, laptop: Laptop, tmp_
     print(laptop.pyswarm("node", "add", "--package", str(build_package()), "root@w1").stderr)
     for host in (m1, w1):
         assert not list(host.disk.glob("usr/bin/python*"))
-        assert keeps_forwarding(host)
         roots = "import ssl; print(len(ssl.create_default_context().get_ca_certs()))"
         assert int(host.run("/opt/pyswarm/current/bin/python3", "-c", roots).stdout) > 100
 

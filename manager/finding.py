@@ -179,6 +179,8 @@ class Code(StrEnum):
     """Only among the risks: what would be lost with a node's disk."""
     LOG_LIMIT = "log-limit"
     """Only among the risks: logs are not rotated."""
+    OPEN_DATABASE = "open-database"
+    """Only among the risks: a database's or cache's port is published without an address, so other hosts reach it."""
     ZONES = "zones"
     """Only among the risks: nodes are far apart, and have no zones."""
 

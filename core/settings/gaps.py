@@ -16,6 +16,7 @@ class Exposure(NamedTuple):
     networks: frozenset[str]
     """Their names."""
     has_dependents: bool
+    is_on_host_network: bool
 
 
 Exposures = Mapping[str, Exposure]
@@ -51,8 +52,12 @@ def _of_closed_ports(current: Exposures, desired: Exposures) -> Iterator[str]:
     kept = {number for exposure in desired.values() for number in exposure.published}
     for name in sorted(current.keys() & desired.keys()):
         closed = sorted(current[name].published - kept)
-        if closed:
-            ports = f"{pluralize(len(closed), 'port')} {shortened(', '.join(map(str, closed)), 100)}"
+        if not closed:
+            continue
+        ports = f"{pluralize(len(closed), 'port')} {shortened(', '.join(map(str, closed)), 100)}"
+        if desired[name].is_on_host_network:
+            yield f"{name} leaves its published {ports} at once for the network `host`, where all its ports are open"
+        else:
             yield f"{name} closes its published {ports} at once, before the new version has proved itself"
 
 

@@ -9,7 +9,9 @@ from typing import NamedTuple
 
 from core.clock import MILLISECOND
 from core.docker.images import engine_name, reference_of
+from core.host_addresses import ANY_IPV4, LOOPBACK
 from core.ids import IdSource
+from core.known_software import is_database_port
 from core.model import (
     Availability,
     BackupTarget,
@@ -37,6 +39,7 @@ from manager.diagnosis.quorum import all_volumes, cost_of_loss
 from manager.diagnosis.rehearsal import Rehearsal
 from manager.finding import CLUSTER, Code, Finding, Remedy, Severity, Subject, SubjectKind, about
 from manager.images.usage import last_copies_on
+from manager.routing.ports import ports_of
 from manager.rules import members
 from manager.rules.bindings import group_bindings, policy_of, present, unbound_volumes
 from manager.rules.conditions import RUNS, condition_of
@@ -76,6 +79,7 @@ def risks_of(
     if own is None:
         yield from about(CLUSTER, _precautions(tx, now))
     visible = own or tx
+    yield from about(CLUSTER, _open_databases(visible))
     voters = {node.id: node.manager.reachability is Reachability.REACHABLE for node in managers if node.manager}
     nodes = [node for node in tx.nodes() if node.status.state is not NodeState.DOWN]
     nodes.sort(key=lambda node: (node.id not in voters, not homed_on(tx, node.id), hostname_of(node)))
@@ -184,6 +188,16 @@ def _precautions(view: View, now: int) -> Iterator[Finding]:
     if view.cluster is not None and view.cluster.spec.log_limit is None:
         command = "pyswarm update --log-limit 50m"
         yield _gap(Code.LOG_LIMIT, "logs can fill the disks", "limit those of new tasks", command)
+
+
+def _open_databases(view: View) -> Iterator[Finding]:
+    """Yield a warning for each port of a database or cache that is open although nobody has named an address."""
+    for spec in sorted((service.spec for service in view.services()), key=lambda spec: spec.name):
+        for port in ports_of(spec):
+            if not port.host_ip and is_database_port(spec.task.container.image, port.target_port):
+                message = f"{spec.name} is a database or cache, and its port {port.target_port} is open to other hosts"
+                remedy = f"publish it on {LOOPBACK} to close it, or on {ANY_IPV4} to keep it open"
+                yield _gap(Code.OPEN_DATABASE, message, remedy, "")
 
 
 def _ways_to_fail_over(view: View, nodes: Sequence[Node]) -> Iterator[Finding]:

@@ -29,6 +29,7 @@ from manager.orchestrator.update_status import HALTED, is_unfinished, state_of
 from manager.routing.ports import own_ports, ports_of
 from manager.routing.route_checks import SpecChange, check_routes, with_route_ports
 from manager.routing.router_commands import refuse_router, refuse_router_name
+from manager.rules.closed_ports import check_not_only_opening, with_closed_ports
 from manager.rules.handover import may_share_ports, with_port_numbers_of
 from manager.rules.logins import login_of
 from manager.rules.sidecars import changes_group, is_sidecar
@@ -133,14 +134,16 @@ def rollback_service(tx: Transaction, service_id: str, version: int, now: int, b
     """Restore the service's previous spec.
 
     Raise NotFound for an unknown service or network, and OutOfSequence for an outdated `version`. Raise
-    FailedPrecondition if the service has no previous spec. Raise InvalidArgument if the previous spec contains a port
-    or route in use, an unknown secret or an unknown config.
+    FailedPrecondition if the service has no previous spec, or if that would only open a database. Raise
+    InvalidArgument if the previous spec contains a port or route in use, an unknown secret or an unknown config.
     """
     service = _at_version(tx, service_id, version)
     if service.previous_spec is None:
         raise FailedPrecondition(f"service {service_id} does not have a previous spec")
+    check_not_only_opening([(service.previous_spec, service.spec)])
+    previous = with_closed_ports(service.previous_spec, service.spec)
     with within_quota(tx, service.spec.name):
-        restore_spec(tx, service, service.previous_spec, now, by, with_stack=False)
+        restore_spec(tx, service, previous, now, by, with_stack=False)
         note_change(tx, service, tx.service(service_id), by)
 
 

@@ -117,4 +117,5 @@ def _exposures(view: View, specs: Mapping[str, ServiceSpec]) -> Exposures:
 def _exposure(view: View, spec: ServiceSpec, has_dependents: bool) -> Exposure:
     published = frozenset(port.published_port for port in ports_of(spec) if port.published_port)
     networks = filter(None, (view.network(item.network_id) for item in spec.task.networks))
-    return Exposure(spec.labels, published, frozenset(network.spec.name for network in networks), has_dependents)
+    names = frozenset(network.spec.name for network in networks)
+    return Exposure(spec.labels, published, names, has_dependents, "host" in spec.task.node_networks)

@@ -7,8 +7,6 @@ from typing import NamedTuple
 
 from core.docker.images import images_of
 from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, ServiceRefused
-from core.host_addresses import is_loopback
-from core.known_software import is_database_port
 from core.model import DependencyCondition, Release, ReleasedService, ReleaseRequest, ReleaseWatch, Service, ServiceSpec
 from core.model.container import ConfigReference, SecretReference
 from core.model.secrets_and_configs import key_of, name_of, noun_of, references_of, referring_to
@@ -27,6 +25,7 @@ from manager.releases.plan.removals import with_removal_times
 from manager.releases.plan.services import with_plans
 from manager.releases.restarts import left_off, restarted_specs
 from manager.routing.route_checks import with_route_ports
+from manager.rules.closed_ports import check_not_only_opening, with_closed_ports
 from manager.rules.logins import login_of, with_login
 from manager.rules.release_contents import Specs, packed
 from manager.rules.releases import (
@@ -315,24 +314,14 @@ def _goal_of_rollback(view: View, request: ReleaseRequest, services: Mapping[str
         goal = _goal_of_release(view, request.stack, request.rollback_to, services)
     else:
         goal = _goal_before_last_change(view, request.stack, services)
-    specs = {}
+    changes = {}
     for name, spec in goal.specs.items():
         current = services[name].spec if name in services else None
-        renewed = _with_closed_ports(with_newest_external(view, spec), current)
-        specs[name] = with_credentials(renewed, request.credentials.get(name, ""), current, view)
-    return goal._replace(specs=specs)
-
-
-def _with_closed_ports(spec: ServiceSpec, current: ServiceSpec | None) -> ServiceSpec:
-    """Keep a database's ports on their loopback addresses, unless the earlier `spec` names another address."""
-    if spec.endpoint is None or current is None or current.endpoint is None:
-        return spec
-    closed = {replace(port, host_ip=""): port for port in current.endpoint.ports if is_loopback(port.host_ip)}
-    image = spec.task.container.image
-    ports = (
-        closed.get(port, port) if is_database_port(image, port.target_port) else port for port in spec.endpoint.ports
-    )
-    return replace(spec, endpoint=replace(spec.endpoint, ports=tuple(ports)))
+        renewed = with_newest_external(view, spec)
+        changes[name] = with_credentials(renewed, request.credentials.get(name, ""), current, view), current
+    if not goal.removed:
+        check_not_only_opening(changes.values())
+    return goal._replace(specs={name: with_closed_ports(*change) for name, change in changes.items()})
 
 
 def _goal_of_release(view: View, stack: str, number: int, services: Mapping[str, Service]) -> _Goal:

@@ -4,8 +4,9 @@ import json
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from core.database_ports import is_closed_database, open_port_refusal
 from core.errors import InvalidArgument, PermissionDenied
-from core.host_addresses import ANY_IPV4, LOOPBACK, PortHolders, is_loopback, with_address
+from core.host_addresses import ANY_IPV4, PortHolders, is_loopback, with_address
 from core.settings.labels import STACK
 from core.settings.network_options import LAN_DRIVERS, NO_LAN_ADDRESSES
 from core.settings.stacks import check_stack_size
@@ -45,6 +46,7 @@ from pyswarm.client.project_files.mounts import Copied
 from pyswarm.client.reads import Read
 from pyswarm.client.workloads import with_kept_count
 from pyswarm.common import api
+from pyswarm.common.node_networks import network_id
 from pyswarm.common.references import ID_KEY, NAME_KEY, NOUNS, file_references
 
 
@@ -335,7 +337,25 @@ def _check_existing(stack: Stack, desired: DesiredStack, existing: Sequence[api.
         if spec["Mode"].keys() != body["Mode"].keys():
             section.fail("deploy", f"the mode of service {body['Name']} cannot be changed; {remove}")
         _check_mistaken_keys(section, spec, body)
-        _check_open_databases(section, stack, spec)
+        if is_on_host_network(section, stack):
+            _check_move_to_host_network(section, spec)
+        else:
+            _check_open_databases(section, stack, spec)
+
+
+def _check_move_to_host_network(service: Section, current: api.ServiceSpec) -> None:
+    """Raise StackError if the nodes' own network would open a closed database, unless `ports` names all addresses."""
+    template = current["TaskTemplate"]
+    networks = template.get("Networks") or current.get("Networks") or ()
+    if any(network["Target"] == network_id("host") for network in networks):
+        return
+    present = (current.get("EndpointSpec") or {}).get("Ports") or ()
+    published = [(port["TargetPort"], port.get("HostIP", "")) for port in present]
+    is_opened = any(port.host_address("host_ip") for port in service.sections("ports"))  # only wildcards are valid
+    if is_closed_database(template["ContainerSpec"]["Image"], published) and not is_opened:
+        key = "network_mode" if "network_mode" in service else "networks"
+        advice = f"remove this key, or write {ANY_IPV4}:PORT:PORT under `ports` to open it"
+        service.fail(key, f"the network `host` would open this database or cache to other hosts: {advice}")
 
 
 def _check_open_databases(service: Section, stack: Stack, current: api.ServiceSpec) -> None:
@@ -346,9 +366,7 @@ def _check_open_databases(service: Section, stack: Stack, current: api.ServiceSp
     for port in service.sections("ports"):
         published, target = port.whole("published") or 0, port.whole("target")
         if (published, target) in numbers and is_private_by_default(port, service, stack):
-            mapping = f"{published or ''}:{target}"
-            advice = f"write {LOOPBACK}:{mapping} to close it, or {ANY_IPV4}:{mapping} to keep it open"
-            port.fail("", f"this port of a database or cache is open to other hosts: {advice}")
+            port.fail("", open_port_refusal(f"{published or ''}:{target}"))
 
 
 def _check_mistaken_keys(service: Section, current: api.ServiceSpec, desired: api.ServiceSpec) -> None:

@@ -20,9 +20,9 @@ def ports(cluster: MemoryCluster, name: str = "db") -> list[str]:
     return [str(port.binding) for port in service.spec.endpoint.ports]
 
 
-def create(name: str, *published: str) -> tuple[str, ...]:
+def create(name: str, *published: str, image: str = "nginx") -> tuple[str, ...]:
     flags = (f"--publish={text}" for text in published)
-    return "service", "create", "--detach", "--no-resolve-image", "--name", name, *flags, "postgres"
+    return "service", "create", "--detach", "--no-resolve-image", "--name", name, *flags, image
 
 
 def update(*flags: str) -> tuple[str, ...]:
@@ -45,14 +45,14 @@ async def test_commands_show_the_host_addresses(pyswarm: PyswarmCli, cluster: Me
 
 
 async def test_updates_change_the_host_addresses_as_stated(pyswarm: PyswarmCli, cluster: MemoryCluster):
-    await pyswarm(*create("db", "5432:5432"))
+    await pyswarm(*create("db", "0.0.0.0:5432:5432"))
     for flags, expected in (
         (["--publish-add", "127.0.0.1:5432:5432"], BOTH[:1]),
         (["--publish-add", "[::1]:5432:5432"], BOTH),
         (["--force"], BOTH),
         (["--publish-rm", "127.0.0.1:5432:5432"], BOTH[1:]),
         (["--rollback"], BOTH),
-        (["--publish-add", "5432:5432"], ["5432/tcp"]),
+        (["--publish-add", "0.0.0.0:5432:5432"], ["0.0.0.0:5432/tcp", BOTH[1]]),
         (["--rollback"], BOTH),
         (["--publish-rm", "5432"], []),
     ):
@@ -167,6 +167,77 @@ async def test_only_a_databases_port_without_an_address_is_published_on_loopback
         assert ports(cluster, "s_db") == [binding]
 
 
+@pytest.mark.parametrize(
+    ("image", "port", "binding"),
+    [
+        ("postgres", "15433:5432", "127.0.0.1:15433/tcp"),
+        ("own/build", "published=13306,target=3306,mode=host", "127.0.0.1:13306/tcp"),
+        ("postgres", "0.0.0.0:15433:5432", "0.0.0.0:15433/tcp"),
+        ("rabbitmq", "5672:5672", "5672/tcp"),
+    ],
+)
+async def test_commands_publish_a_databases_port_as_a_file_does(
+    pyswarm: PyswarmCli, cluster: MemoryCluster, image: str, port: str, binding: str
+) -> None:
+    created = await pyswarm(*create("db", port, image=image))
+    assert ports(cluster) == [binding]
+    await pyswarm(*update("--publish-rm", port))
+    updated = await pyswarm(*update("--publish-add", port))
+    assert ports(cluster) == [binding]
+    for result in (created, updated):
+        assert ("on 127.0.0.1 only; to open it, write" in result.stderr) == binding.startswith("127.")
+
+
+async def test_databases_port_stays_closed_when_its_number_changes(pyswarm: PyswarmCli, cluster: MemoryCluster) -> None:
+    await pyswarm(*create("db", "127.0.0.1:15440:5432", image="postgres"))
+    await pyswarm(*update("--publish-rm", "5432", "--publish-add", "15441:5432"))
+    assert ports(cluster) == ["127.0.0.1:15441/tcp"]
+
+
+async def test_open_port_of_a_database_stays_and_is_a_risk_until_a_command_names_an_address(
+    pyswarm: PyswarmCli, docker: DockerCli, cluster: MemoryCluster
+) -> None:
+    await docker(*create("db", "5432:5432", image="postgres"))
+    await pyswarm(*update("--env-add", "A=1"))
+    refused = await pyswarm.run(*update("--publish-add", "5432:5432"))
+    assert "write 127.0.0.1:5432:5432 to close it, or 0.0.0.0:5432:5432 to keep it open" in refused.stderr
+    assert ports(cluster) == ["5432/tcp"]
+    risk = "db is a database or cache, and its port 5432 is open"
+    assert risk in (await pyswarm.run("status")).stdout
+    await pyswarm(*update("--publish-add", "0.0.0.0:5432:5432"))
+    assert risk not in (await pyswarm.run("status")).stdout
+
+
+def file_on_host_network(image: str, port: str = "") -> str:
+    return file_with(image, port).replace("ports:", "network_mode: host, ports:")
+
+
+@pytest.mark.parametrize(("image", "port"), [("postgres", ""), ("postgres", "'5432:5432'"), ("own", "'5432:5432'")])
+async def test_closed_database_moves_to_the_hosts_network_only_if_the_file_opens_it(
+    pyswarm: PyswarmCli, cluster: MemoryCluster, image: str, port: str
+) -> None:
+    await pyswarm(*DEPLOY, stdin=file_with(image, port))
+    index = cluster.store.index
+    refused = await pyswarm.run(*DEPLOY, stdin=file_on_host_network(image, port))
+    assert (refused.exit, cluster.store.index) == (1, index)
+    assert "would open this database or cache to other hosts" in refused.stderr
+    moved = await pyswarm(*DEPLOY, stdin=file_on_host_network(image, "'0.0.0.0:5432:5432'"))
+    assert "closes its published" not in moved.stdout + moved.stderr
+    assert cluster.store.service_by_name("s_db").spec.task.node_networks == ("host",)
+
+
+async def test_database_stays_on_the_hosts_network_but_no_rollback_returns_it_there(
+    pyswarm: PyswarmCli, cluster: MemoryCluster
+) -> None:
+    for image in ("postgres:17", "postgres:17.1"):
+        await pyswarm(*DEPLOY, stdin=file_on_host_network(image))
+    await pyswarm(*DEPLOY, stdin=file_with("postgres:17.1", ""))
+    refused = await pyswarm.run("stack", "rollback", "--detach", "s")
+    assert refused.exit == 1
+    assert "would open s_db to other hosts" in refused.stderr
+    assert cluster.store.service_by_name("s_db").spec.task.node_networks == ()
+
+
 @pytest.mark.parametrize("address", ["127.0.0.1", "0.0.0.0"])
 async def test_open_port_of_a_database_stays_until_the_file_names_an_address(
     pyswarm: PyswarmCli, docker: DockerCli, cluster: MemoryCluster, address: str
@@ -180,12 +251,49 @@ async def test_open_port_of_a_database_stays_until_the_file_names_an_address(
     assert ports(cluster, "s_db") == [f"{address}:5432/tcp"]
 
 
-@pytest.mark.parametrize(("before", "after"), [("", "127.0.0.1:"), ("0.0.0.0:", "0.0.0.0:")])
-async def test_rollback_opens_a_databases_port_only_if_the_earlier_file_asked_for_it(
-    pyswarm: PyswarmCli, docker: DockerCli, cluster: MemoryCluster, before: str, after: str
+@pytest.mark.parametrize(
+    ("before", "present", "after"),
+    [
+        ("5432:5432", "'127.0.0.1:5432:5432'", "127.0.0.1:5432/tcp"),
+        ("0.0.0.0:5432:5432", "'127.0.0.1:5432:5432'", "127.0.0.1:5432/tcp"),
+        ("0.0.0.0:5432:5432", "'127.0.0.1:15432:5432'", "127.0.0.1:5432/tcp"),
+        ("0.0.0.0:5432:5432", "", "127.0.0.1:5432/tcp"),
+        ("0.0.0.0:5432:5432", "'192.0.2.7:5432:5432'", "192.0.2.7:5432/tcp"),
+        ("192.0.2.7:5432:5432", "'127.0.0.1:5432:5432'", "127.0.0.1:5432/tcp"),
+        ("192.0.2.7:5432:5432", "'192.0.2.8:5432:5432'", "192.0.2.7:5432/tcp"),
+        ("0.0.0.0:5432:5432", "'0.0.0.0:15432:5432'", "0.0.0.0:5432/tcp"),
+    ],
+)
+async def test_rollback_does_not_open_a_databases_port_again(
+    pyswarm: PyswarmCli, docker: DockerCli, cluster: MemoryCluster, before: str, present: str, after: str
 ) -> None:
-    await (pyswarm if before else docker)(*DEPLOY, stdin=file_with("postgres:17", f"'{before}5432:5432'"))
-    await pyswarm(*DEPLOY, stdin=file_with("postgres:17.1", "'127.0.0.1:5432:5432'"))
+    client = docker if before == "5432:5432" else pyswarm
+    await client(*DEPLOY, stdin=file_with("postgres:17", f"'{before}'"))
+    await pyswarm(*DEPLOY, stdin=file_with("postgres:17.1", present))
     await pyswarm("stack", "rollback", "--detach", "s")
     assert cluster.store.service_by_name("s_db").spec.task.container.image == "postgres:17"
-    assert ports(cluster, "s_db") == [f"{after}5432/tcp"]
+    assert ports(cluster, "s_db") == [after]
+
+
+async def test_rollback_of_only_the_address_leaves_a_databases_port_closed(
+    pyswarm: PyswarmCli, cluster: MemoryCluster
+) -> None:
+    for address in ("0.0.0.0", "127.0.0.1"):
+        await pyswarm(*DEPLOY, stdin=file_with("postgres", f"'{address}:15440:5432'"))
+    refused = await pyswarm.run("stack", "rollback", "--detach", "s")
+    assert "would only open a port of s_db" in refused.stderr
+    assert ports(cluster, "s_db") == ["127.0.0.1:15440/tcp"]
+
+
+async def test_rollback_of_a_service_does_not_open_a_databases_port_again(
+    pyswarm: PyswarmCli, cluster: MemoryCluster
+) -> None:
+    await pyswarm(*create("db", "0.0.0.0:5432:5432", image="postgres"))
+    await pyswarm(*update("--publish-add", "127.0.0.1:5432:5432", "--env-add", "A=1"))
+    await pyswarm("service", "rollback", "--detach", "db")
+    assert ports(cluster) == BOTH[:1]
+    assert not cluster.store.service_by_name("db").spec.task.container.env
+    await pyswarm(*update("--publish-add", "0.0.0.0:5432:5432"))
+    await pyswarm(*update("--publish-add", "127.0.0.1:5432:5432"))
+    refused = await pyswarm.run("service", "rollback", "--detach", "db")
+    assert "would only open a port of db" in refused.stderr

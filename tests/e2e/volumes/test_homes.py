@@ -2,7 +2,7 @@
 
 import json
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import datetime
 from functools import partial
@@ -52,7 +52,7 @@ volumes:
   data:
 """
 
-Command = Callable[..., str]
+Command = partial[str]
 
 
 @pytest.fixture(scope="module")
@@ -88,7 +88,8 @@ def client(request: pytest.FixtureRequest, cluster: Cluster) -> Command:
 
 def create(cluster: Cluster, client: Command, *flags: str, labels: dict[str, str] | None = None) -> Database:
     """Create the service `db` with the volume `data`."""
-    client("service", "create", *postgres_flags("db", PORT, "data", labels), *flags, IMAGE)
+    own_flags = postgres_flags("db", PORT, "data", labels, for_docker=client.func is docker)
+    client("service", "create", *own_flags, *flags, IMAGE)
     database = Database(cluster, PORT)
     database.create_table()
     return database

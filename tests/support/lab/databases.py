@@ -42,11 +42,14 @@ def load_postgres(cluster: Cluster) -> None:
     load_images(cluster, {host.name: (IMAGE,) for host in cluster.hosts})
 
 
-def postgres_flags(name: str, port: int, volume: str, labels: Mapping[str, str] | None = None) -> list[str]:
-    """Return the flags of `service create` for a database on `volume`, for `pyswarm` and for `docker`."""
+def postgres_flags(
+    name: str, port: int, volume: str, labels: Mapping[str, str] | None = None, for_docker: bool = False
+) -> list[str]:
+    """Return the flags of `service create` for a database on `volume` that other hosts reach."""
+    published = f"{port}:5432" if for_docker else f"0.0.0.0:{port}:5432"  # Docker's command refuses an address
     mount = [f"source={volume}", f"target={DATA}"]
     mount += [f'"volume-label={key}={value}"' for key, value in (labels or {}).items()]
-    flags = ["--name", name, "--mount", ",".join(mount), "--publish", f"{port}:5432", "--restart-delay", "1s"]
+    flags = ["--name", name, "--mount", ",".join(mount), "--publish", published, "--restart-delay", "1s"]
     flags += ["--stop-signal", "SIGINT"]  # after SIGTERM, the server waits until all clients have disconnected
     flags += ["--env", f"PGDATA={DATA}"]
     return [*flags, "--env", f"POSTGRES_PASSWORD={PASSWORD}", "--no-resolve-image", "--detach"]

@@ -8,7 +8,7 @@ from core.logs import logger
 
 ENGINE_CERTIFICATES = Path("/etc/docker/certs.d")
 """It has a folder for each HOST:PORT, which the engine reads at each pull."""
-_FILE = "pyswarm.crt"
+_FILE = "pyswarm-images.crt"
 
 log = logger("worker.images")
 

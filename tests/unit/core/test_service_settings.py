@@ -4,7 +4,7 @@ from dataclasses import replace
 from core.codec import dump
 from core.errors import InvalidArgument
 from core.model import ServiceMode, ServiceSpec, TaskSpec
-from core.settings import cron_times
+from core.settings import cron
 from core.settings.service import settings_of
 
 LABELS = {
@@ -52,7 +52,7 @@ def test_cron_job_gets_its_schedule_once_its_time_zone_is_installed(monkeypatch)
 
     spec = ServiceSpec(labels=LABELS | {"pyswarm.cron.timezone": "Europe/Berlin"})
     with monkeypatch.context() as patch:
-        patch.setattr(cron_times, "parse_zone", unknown)
+        patch.setattr(cron, "parse_zone", unknown)
         assert settings_of(spec).cron is None
     assert settings_of(spec).cron.timezone == "Europe/Berlin"
 

@@ -15,12 +15,14 @@ from core.known_software import (
 )
 from core.model import Service
 from core.settings.hazards import HazardCode
-from manager.hazards.proposal import Hazard, Proposal, service_changes
+from core.settings.unnamed_volumes import is_unnamed
+from manager.hazards.proposal import Hazard, Proposal, service_changes, services_named
 from manager.hazards.services import LEAVE_DATA, mount_targets
 from manager.rules.data import DataMount, data_mounts, written_data
 from manager.state.store import View
 
 _NEW_DIRECTORY = f"{POSTGRES_FOLDER}/VERSION/docker"
+_SIMILAR_FOLDERS = "/var/lib/postgres"
 _VERSIONED = re.compile(rf"{POSTGRES_FOLDER}/\d+/docker/?")
 
 
@@ -57,8 +59,8 @@ def directory_outside_mounts(view: View, proposal: Proposal) -> Iterator[Hazard]
 
 def moved_directory(view: View, proposal: Proposal) -> Iterator[Hazard]:
     """Refuse a change after which the server looks for its data elsewhere, although it still mounts that data."""
-    for old, new in service_changes(view, proposal):
-        if old is None or not (_starts_server(old) and _starts_server(new)):
+    for old, new in _with_renames(view, proposal):
+        if not (_starts_server(old) and _starts_server(new)):
             continue
         before = _place_of(view, old)
         if before is None or before.mount not in written_data(view, old) or before.mount.name in proposal.left_data:
@@ -72,6 +74,30 @@ def moved_directory(view: View, proposal: Proposal) -> Iterator[Hazard]:
                 "PGDATA or of the mount",
                 LEAVE_DATA.format(before.mount.name),
             )
+
+
+def _with_renames(view: View, proposal: Proposal) -> Iterator[tuple[Service, Service]]:
+    """Yield each service before and after the change. A new one may be the successor of any removed one."""
+    removed = services_named(view, proposal.removed)
+    for old, new in service_changes(view, proposal):
+        yield from ((earlier, new) for earlier in ([old] if old else removed))
+
+
+def unused_data(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    """Refuse a new server that mounts an earlier one's data beside its data directory, as after `stack rm`."""
+    for old, new in service_changes(view, proposal):
+        if old is not None or not _starts_server(new) or _place_of(view, new) is not None:
+            continue
+        mounts = written_data(view, new)
+        if any(is_unnamed(mount.name) for mount in mounts):
+            continue  # the earlier server had the same mistake, and its data is still there
+        for mount in mounts:
+            if mount.target.startswith(_SIMILAR_FOLDERS) and mount.name not in proposal.left_data:
+                yield Hazard(
+                    HazardCode.HIDDEN,
+                    f"{new.spec.name} would start empty, and not use {mount}: mount that at {_image_volume(new)}",
+                    LEAVE_DATA.format(mount.name),
+                )
 
 
 class _Place(NamedTuple):

@@ -6,7 +6,7 @@ from itertools import product
 from posixpath import normpath
 
 from core.docker.images import PROJECT_PATH
-from core.model import Node, Service, ServiceMode, Task, TaskState
+from core.model import Mount, MountType, Node, Service, ServiceMode, Task, TaskState
 from core.settings.hazards import HazardCode
 from core.settings.paths import SHARED
 from core.settings.routes import is_router
@@ -19,7 +19,7 @@ from manager.hazards.proposal import Hazard, Proposal, for_services, listed, pro
 from manager.rules.bindings import has_order_start_first, size_of, users_of
 from manager.rules.conditions import RUNS, condition_of
 from manager.rules.data import DataMount, abandoned_volumes, data_mounts, node_with_cache, unbound_data, written_data
-from manager.rules.databases import holds_database
+from manager.rules.databases import holds_database, is_database
 from manager.rules.nodes import hostname_of
 from manager.rules.sidecars import is_sidecar, main_of, members_of
 from manager.rules.tasks import may_have, replaces_tasks, satisfies
@@ -78,7 +78,7 @@ def _changed_mounts(view: View, proposal: Proposal, old: Service, new: Service) 
         if not mount.hosts or mount.is_cache or mount.name in proposal.left_data or is_unnamed(mount.name):
             continue
         kept = [item for item in new_mounts if item.name == mount.name]
-        starts_empty = _loses_database(new, mount, kept)
+        starts_empty = _loses_database(view, new, mount, kept)
         if kept:
             texts = _changes_of_kept(new.spec.name, mount, kept, added_targets)
             refusal = LEAVE_DATA.format(mount.name) if starts_empty else ""
@@ -86,18 +86,30 @@ def _changed_mounts(view: View, proposal: Proposal, old: Service, new: Service) 
             continue
         place = _hosts(mount) if mount.is_local else "the storage behind it"
         advice = _rename_advice(mount, new_mounts)
-        refusal = _refusal(mount.name, new, mount.target) if advice and mount.writes else ""
+        refusal = ""
         if starts_empty:
             refusal = _refusal(mount.name, old, mount.target)
+        elif advice and mount.writes:
+            refusal = _refusal(mount.name, old, mount.target) or _refusal(mount.name, new, mount.target)
         yield Hazard(HazardCode.HIDDEN, _no_longer_mounted(str(mount), new.spec.name, place) + advice, refusal)
 
 
-def _loses_database(new: Service, old: DataMount, kept: Sequence[DataMount]) -> bool:
-    """Return whether a database would find no mount at its data directory. `kept` are the volume's new mounts."""
+def _loses_database(view: View, new: Service, old: DataMount, kept: Sequence[DataMount]) -> bool:
+    """Return whether a database would find no database at its data directory. `kept` are the volume's new mounts."""
     container = new.spec.task.container
-    if not (old.is_volume and old.writes) or old.target in mount_targets(new):
+    if not (old.is_volume and old.writes):
+        return False
+    if any(normal_path(item.target) == old.target and _may_have_database(view, item) for item in container.mounts):
         return False
     return holds_database(container, old.target) and not any(holds_database(container, item.target) for item in kept)
+
+
+def _may_have_database(view: View, mount: Mount) -> bool:
+    """Return False for a tmpfs, and for a volume that only other programs use, as after a swap of two names."""
+    users = users_of(view, mount.source) if mount.type is MountType.VOLUME else ()
+    if users:
+        return any(is_database(service.spec.task.container) for service in users)
+    return mount.type is not MountType.TMPFS
 
 
 def _changes_of_kept(

@@ -41,11 +41,13 @@ def hidden(view: View, proposal: Proposal) -> Iterator[Hazard]:
 def more_replicas(view: View, proposal: Proposal) -> Iterator[Hazard]:
     """Yield a hazard if a single replica with such data gets others beside it. Refuse this for a database."""
     for old, new in service_changes(view, proposal):
-        if old is None or size_of(view, old) != 1 or size_of(view, new) <= 1:
+        if old is None or size_of(view, old) > 1 or size_of(view, new) <= 1:
             continue
         container = new.spec.task.container
         server = server_of(container.image, container.command + container.args)
         is_refused = server is not None and bool(server.folders) and not proposal.shares_data
+        if any(slot > 1 for slot, _ in unnamed_volumes(view, new)):
+            continue  # it has had several replicas before
         for volume in _with_data(view, proposal, new):
             if is_covered(volume.spec.name, new.spec.task):
                 continue

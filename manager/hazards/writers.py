@@ -5,11 +5,12 @@ from typing import NamedTuple
 
 from core.docker.images import is_cluster_image
 from core.errors import FailedPrecondition
-from core.known_software import is_scratch_folder, server_of
+from core.known_software import Software, is_scratch_folder, server_of
 from core.model import Service, ServiceMode, ServiceSpec, Volume
 from core.settings.hazards import SHARE_DATA, HazardCode
 from core.settings.labels import IMAGE
 from core.settings.service import settings_of as service_settings
+from core.settings.sidecars import VOLUMES
 from core.settings.volumes import SHARING, Sharing, settings_of
 from manager.hazards.proposal import Hazard, Proposal, service_changes
 from manager.hazards.stacks import left_over
@@ -51,13 +52,32 @@ def second_writers(view: View, proposal: Proposal) -> Iterator[Hazard]:
                 yield from _beside_former(proposal, writer, other)
             elif is_same_program(writer.spec, other.spec):
                 twins.add(other.spec.name)
-        if len(twins) > 1 and _needs_one_writer(writer.mount):
-            sharing = f". If several writers are safe, label it {SHARING}=all" if writer.mount.is_volume else ""
+        is_database = holds_database(writer.spec.task.container, writer.mount.target)
+        if len(twins) > 1 and (is_database or _needs_one_writer(writer.mount)):
+            may_share = writer.mount.is_volume and not is_database
+            sharing = f". If several writers are safe, label it {SHARING}=all" if may_share else ""
             yield Hazard(
                 HazardCode.SECOND_WRITER,
                 f"{', '.join(sorted(twins))} run the same program on {writer.mount}. Two copies of a "
                 f"database damage its data: give each its own volume{sharing}",
                 _refusal_for_database(proposal, writer),
+            )
+
+
+def servers_in_sidecars(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    """Refuse a sidecar that would start a second server on the volumes of its main task's database."""
+    for old, new in service_changes(view, proposal):
+        sidecar = service_settings(new.spec).sidecar
+        if sidecar is None or VOLUMES not in sidecar.shares or (old is not None and old.spec.task == new.spec.task):
+            continue
+        deployed = view.service_by_name(sidecar.main)
+        main = proposal.specs.get(sidecar.main) or (deployed.spec if deployed else None)
+        if main is not None and _server(main) is not None and _server(main) == _server(new.spec):
+            yield Hazard(
+                HazardCode.SECOND_WRITER,
+                f"{new.spec.name} would start a second server on the volumes of {main.name}. Two copies of a database "
+                "damage its data: give it a volume of its own, in place of `volumes_from`",
+                "" if proposal.shares_data else SHARE_DATA,
             )
 
 
@@ -118,10 +138,13 @@ def _is_renamed(writer: _Writer, former: _Writer) -> bool:
 
 def is_same_program(one: ServiceSpec, other: ServiceSpec) -> bool:
     """Return whether both have the same image and command, or start the same database's server with any flags."""
-    server = server_of(one.task.container.image, _command(one))
-    if server is not None and server == server_of(other.task.container.image, _command(other)):
+    if _server(one) is not None and _server(one) == _server(other):
         return True
     return _command(one) == _command(other) and not _image_names(one).isdisjoint(_image_names(other))
+
+
+def _server(spec: ServiceSpec) -> Software | None:
+    return server_of(spec.task.container.image, _command(spec))
 
 
 def _command(spec: ServiceSpec) -> tuple[str, ...]:

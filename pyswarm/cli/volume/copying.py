@@ -143,6 +143,8 @@ def restore(
     node_is_off: bool,
     detach: bool,
 ) -> None:
+    if new_name == name:
+        raise click.UsageError(f"--as needs a new name. To replace the data of {name}, leave it out")
     before = None if new_name else find_volume(client, name)
     if before is not None and snapshot.lower() in ("", LATEST):
         _warn_of_earlier_volume(before, target)

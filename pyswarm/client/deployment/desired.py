@@ -330,6 +330,8 @@ def _check_existing(stack: Stack, desired: DesiredStack, existing: Sequence[api.
     for key, body in zip(stack.services, desired.services, strict=True):
         spec, section = specs.get(body["Name"]), Section(stack.services[key], f"services.{key}")
         if spec is None:
+            if is_on_host_network(section, stack):
+                _check_opened(section, body["TaskTemplate"]["ContainerSpec"]["Image"], published=())
             continue
         remove = f"remove it first: pyswarm service rm {body['Name']}"
         if (spec.get("Labels") or {}).get(STACK) != name:
@@ -351,8 +353,13 @@ def _check_move_to_host_network(service: Section, current: api.ServiceSpec) -> N
         return
     present = (current.get("EndpointSpec") or {}).get("Ports") or ()
     published = [(port["TargetPort"], port.get("HostIP", "")) for port in present]
+    _check_opened(service, template["ContainerSpec"]["Image"], published)
+
+
+def _check_opened(service: Section, image: str, published: Sequence[tuple[int, str]]) -> None:
+    """Raise StackError for a closed database on the nodes' own network. `published` are its present ports."""
     is_opened = any(port.host_address("host_ip") for port in service.sections("ports"))  # only wildcards are valid
-    if is_closed_database(template["ContainerSpec"]["Image"], published) and not is_opened:
+    if is_closed_database(image, published) and not is_opened:
         key = "network_mode" if "network_mode" in service else "networks"
         advice = f"remove this key, or write {ANY_IPV4}:PORT:PORT under `ports` to open it"
         service.fail(key, f"the network `host` would open this database or cache to other hosts: {advice}")

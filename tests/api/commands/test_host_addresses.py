@@ -229,8 +229,10 @@ async def test_closed_database_moves_to_the_hosts_network_only_if_the_file_opens
 async def test_database_stays_on_the_hosts_network_but_no_rollback_returns_it_there(
     pyswarm: PyswarmCli, cluster: MemoryCluster
 ) -> None:
-    for image in ("postgres:17", "postgres:17.1"):
-        await pyswarm(*DEPLOY, stdin=file_on_host_network(image))
+    refused = await pyswarm.run(*DEPLOY, stdin=file_on_host_network("postgres:17"))
+    assert (refused.exit, "would open this database" in refused.stderr) == (1, True)
+    await pyswarm(*DEPLOY, stdin=file_on_host_network("postgres:17", "'0.0.0.0:5432:5432'"))
+    await pyswarm(*DEPLOY, stdin=file_on_host_network("postgres:17.1"))
     await pyswarm(*DEPLOY, stdin=file_with("postgres:17.1", ""))
     refused = await pyswarm.run("stack", "rollback", "--detach", "s")
     assert refused.exit == 1

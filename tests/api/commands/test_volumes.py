@@ -202,6 +202,8 @@ async def test_backup_is_listed_and_restored_after_the_loss_of_the_node(pyswarm,
     assert "outside the cluster" in (await add_backups(pyswarm)).stderr
     assert (await nodes.run("volume backup shop_data")).exit == 0
     assert (await pyswarm("volume", "backups", "-q", "shop_data")).stdout == "4f2a9c1e\n"
+    same_name = await pyswarm.run("volume", "restore", "shop_data", "--as", "shop_data")
+    assert (same_name.exit != 0, "--as needs a new name" in same_name.stderr) == (True, True)
     trial = await nodes.run("volume restore shop_data --as trial --from 4f2a9c1e --to w2")
     assert trial.lines[-2].startswith("Restored shop_data as trial on w2, with the data of 2026-")
     assert nodes.volume.node_id == nodes["w1"].id

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from core.docker.images import PROJECT_PATH
 from core.model import (
     Availability,
     ContainerStatus,
@@ -28,8 +29,10 @@ from core.settings.labels import STACK
 from core.settings.paths import SHARED
 from core.settings.releases import State
 from core.settings.routes import route_labels
+from core.settings.sidecars import SHARES, SIDECAR_OF
 from manager.hazards.judge import hazards_of
 from manager.hazards.proposal import Deployment, Proposal
+from manager.transactions.services import remove_service
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 
 NFS = mount(options={"type": "nfs"})
@@ -162,6 +165,56 @@ def test_data_directory_in_the_container_s_own_files_is_refused(cluster, spec, e
     assert outcome(judge(cluster, "settings", spec)) == expected
     cluster.deploy(spec)
     assert not judge(cluster, "settings", spec)
+
+
+@pytest.mark.parametrize(("args", "expected"), [(("-c", "fsync=on"), "refused"), (("pg_dump",), "silent")])
+def test_second_server_in_a_sidecar_is_refused(cluster, args, expected):
+    cluster.deploy(postgres("17", "/data"))
+    sidecar = service("copy", image="postgres:17", args=args)
+    task = replace(sidecar.task, container=replace(sidecar.task.container, mounts=()))
+    sidecar = replace(sidecar, task=task, labels={SIDECAR_OF: "db", SHARES: "volumes"})
+    assert outcome(judge(cluster, "second-writer", sidecar)) == expected
+
+
+def test_label_allows_no_second_server(cluster):
+    shared = replace(mount(sharing="all"), target=OLD_LAYOUT.target)
+    cluster.deploy(service("db", shared, image="postgres:17"))
+    assert outcome(judge(cluster, "second-writer", service("copy", shared, image="postgres:17"))) == "refused"
+
+
+@pytest.mark.parametrize(
+    ("new", "expected"),
+    [
+        (postgres("17", "/data", "/var/lib/postgresql/data/pgdata"), "refused"),
+        (postgres("17", "/data"), "silent"),
+    ],
+)
+def test_renamed_postgres_must_find_its_data(cluster, new, expected):
+    cluster.deploy(postgres("17", "/data"))
+    assert outcome(judge(cluster, "hidden", replace(new, name="pg"), removed=["db"])) == expected
+
+
+@pytest.mark.parametrize(("target", "expected"), [("", "refused"), ("/dat", "refused"), ("/data", "silent")])
+def test_postgres_must_find_its_data_after_its_removal(cluster, target, expected):
+    cluster.deploy(postgres("17", "/data"))
+    cluster.write(lambda tx: remove_service(tx, "db"))
+    assert outcome(judge(cluster, "hidden", postgres("17", target))) == expected
+
+
+@pytest.mark.parametrize(
+    "replacement",
+    [
+        mount("uploads"),
+        Mount(MountType.TMPFS),
+        replace(mount("shop.data"), volume=VolumeOptions(labels={PROJECT_PATH: "./data"})),
+    ],
+    ids=["another program's volume", "tmpfs", "a project's folder"],
+)
+def test_database_gets_no_mount_without_a_database_in_place_of_its_volume(cluster, replacement):
+    cluster.deploy(postgres("17", "/data"))
+    cluster.deploy(service("web", mount("uploads")))
+    changed = service("db", replace(replacement, target=OLD_LAYOUT.target), image="postgres:17")
+    assert outcome(judge(cluster, "hidden", changed)) == "refused"
 
 
 def test_folder_with_a_home_counts_like_a_volume(cluster):

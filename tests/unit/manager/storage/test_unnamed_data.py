@@ -227,8 +227,11 @@ def test_changes_that_would_hide_the_data_are_refused():
 
 
 @pytest.mark.parametrize(("image", "is_refused"), [("postgres:17", True), ("blog:1", False)])
-def test_second_replica_beside_the_data_is_announced_and_refused_for_a_database(image, is_refused):
+@pytest.mark.parametrize("before", [0, 1])
+def test_second_replica_beside_the_data_is_announced_and_refused_for_a_database(image, is_refused, before):
     site, _ = with_upload(blog(image))
+    if before == 0:
+        site.deploy(blog(image, replicas=0), **NO_ORDER)
     scaled = {"web": blog(image, replicas=2)}
     (hazard,) = (item for item in hazards_of(site.store, Proposal(scaled)) if item.code == "split")
     assert (NAME in hazard.message, bool(hazard.refusal)) == (True, is_refused)

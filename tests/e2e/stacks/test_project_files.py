@@ -4,6 +4,7 @@ import os
 
 import pytest
 
+from pyswarm.client.project_files.layout import volume_name
 from pyswarm.tools.dev.init import ENGINE_SOCKET
 from tests.support.lab.project_stacks import Project
 from tests.support.waiting import wait_for
@@ -134,7 +135,10 @@ def test_prune_keeps_a_volume_of_which_only_a_file_is_mounted(cluster, project):
 
     def prune():
         docker = ("docker", "-H", f"unix://{ENGINE_SOCKET}")
-        assert b"shop.state" not in cluster.host("w1").run(*docker, "volume", "prune", "--force").stdout
+        assert (
+            volume_name("shop", "./state.db").encode()
+            not in cluster.host("w1").run(*docker, "volume", "prune", "--force").stdout
+        )
 
     prune()
     cluster.pyswarm("m1", "stack", "stop", "shop")

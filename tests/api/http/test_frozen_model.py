@@ -67,7 +67,10 @@ def test_classes_are_frozen_and_declare_only_immutable_fields() -> None:
     kinds = list(model_classes())
     assert len(kinds) > 150
     assert [kind.__name__ for kind in kinds if not is_immutable(kind)] == []
-    declared = {f"{kind.__name__}.{name}": hint for kind in kinds for name, hint in get_type_hints(kind).items()}
+    declared = {}
+    for kind in kinds:
+        hints = get_type_hints(kind)  # these also have a cache, which is no field and is never stored
+        declared |= {f"{kind.__name__}.{field.name}": hints[field.name] for field in fields(kind)}
     assert [place for place, hint in declared.items() if not is_immutable(hint)] == []
 
 

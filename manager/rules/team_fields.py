@@ -110,7 +110,7 @@ LABELS = {
     "network": "",
     "secret": "pyswarm.copy-of",
     "config": "pyswarm.copy-of",
-    "image": "pyswarm.build-inputs pyswarm.image-id pyswarm.project-path",
+    "image": "pyswarm.build-arguments pyswarm.build-inputs pyswarm.image-id pyswarm.project-path",
 }
 
 VALUES = {

@@ -105,7 +105,7 @@ def test_first_content_of_a_volume_keeps_times_and_modes(tmp_path):
     assert (described(content), (content / "sub").stat().st_mtime) == (described(folder), 5)
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="only root can change owners")
+@pytest.mark.root
 def test_owners_are_relative_to_the_root_of_containers(tmp_path):
     (tmp_path / "project").mkdir()
     (tmp_path / "project/file").touch()

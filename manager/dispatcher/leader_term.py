@@ -31,7 +31,7 @@ from manager.dispatcher.task_feed import TaskFeed
 from manager.dispatcher.wake_queue import WakeQueue
 from manager.dispatcher.writes import OBJECT_SIZE, Decide, NodeWriter, ReportWriter, WriteQueue
 from manager.rules.cluster_time import cluster_time
-from manager.rules.nodes import applies_changes
+from manager.rules.nodes import applies_changes, is_usable
 from manager.state.replicator import Replicator
 from manager.state.store import Commit, Event, EventKind, Store, Transaction
 from proto import dispatcher_pb2 as pb
@@ -152,6 +152,8 @@ class LeaderTerm[Feeds: Sequence[Feed]]:
         if not self._registrations.admit(node_id, now):
             raise Unavailable(f"node {node_id} opens too many sessions: try again in a few seconds")
         self.liveness.registering(node_id, now)
+        if not is_usable(self._store.node(node_id)):  # the controllers give it tasks as soon as it is stored as ready
+            self._end_suspicion(node_id)
         size = OBJECT_SIZE + encode(description).ByteSize()
 
         def decide(tx: Transaction) -> None:
@@ -175,11 +177,14 @@ class LeaderTerm[Feeds: Sequence[Feed]]:
         self._close(node_id, Unavailable(f"node {node_id} has opened another session"))
         session = self._open(identity, node, registration)
         session.machine = machine
+        self._end_suspicion(node_id)
+        log.info("node registered", node=node_id, hostname=description.hostname, addr=machine.addr)
+        return session
+
+    def _end_suspicion(self, node_id: str) -> None:
         if self.liveness.is_suspect(node_id):
             self.liveness.reconnected(node_id)
             self._on_suspicion()
-        log.info("node registered", node=node_id, hostname=description.hostname, addr=machine.addr)
-        return session
 
     def _open(self, identity: NodeIdentity, node: Node, registration: pb.Register) -> AgentSession:
         is_served = node.description is not None and not node.description.has_other_version

@@ -36,7 +36,7 @@ from manager.routing.image import build_of, default_image, failed_image, give_up
 from manager.routing.maintenance import end_for_removed_stacks
 from manager.routing.ports import port_conflict, router_ports
 from manager.routing.settings import router_of, router_service, router_user, validates_gateway
-from manager.rules.nodes import is_usable, node_changed
+from manager.rules.nodes import awaits_handshake, is_usable, node_changed
 from manager.rules.tasks import example_task, is_live
 from manager.scheduler.filters import READY, filters_for, objection_of
 from manager.scheduler.node_info import NodeInfo
@@ -209,7 +209,9 @@ def _suitable_nodes(view: View, service: Service) -> Iterator[Node]:
         keeps_task = node.spec.availability is Availability.PAUSE and node.id in occupied
         is_available = node.spec.availability is Availability.ACTIVE or keeps_task
         is_given_up = node.status.state is NodeState.DOWN and not node.status.silence
-        if is_available and not is_given_up and objection_of(NodeInfo(node), wanted, filters) is None:
+        if not is_available or is_given_up or awaits_handshake(node):
+            continue
+        if objection_of(NodeInfo(node), wanted, filters) is None:
             yield node
 
 

@@ -122,6 +122,19 @@ async def test_node_without_engine_is_down_but_keeps_its_session() -> None:
         assert "n1" in leader.dispatcher.sessions
 
 
+async def test_returning_node_is_not_suspect_when_it_becomes_ready() -> None:
+    """Controllers react to that change at once, and would give the node's share of tasks to other nodes."""
+    async with leading() as leader:
+        async with leader.agent("n1", description=NodeDescription(engine_error="no engine")) as agent:
+            await agent.welcomed()
+        await eventually("node n1 is suspect", lambda: leader.dispatcher.is_suspect("n1"))
+        seen = set()
+        leader.store.watch(lambda *_: seen.add((state_of(leader, "n1"), leader.dispatcher.is_suspect("n1"))))
+        async with leader.agent("n1") as agent:
+            await agent.welcomed()
+            assert seen == {(NodeState.READY, False)}
+
+
 async def test_follower_returns_the_address_of_the_leader() -> None:
     async with leading() as leader:
         async with leader.agent("n1") as agent:

@@ -18,6 +18,8 @@ from core.model import (
     TaskState,
     UpdateState,
 )
+from core.model.network import PROBES
+from core.model.tunnels import WIREGUARD
 from core.settings.routes import ROUTER_NAME, is_router
 from manager.diagnosis import of_service
 from manager.diagnosis.route_check import of_router
@@ -93,6 +95,16 @@ def test_new_leader_keeps_the_task_of_a_node_that_takes_no_new_ones(change: dict
     cluster.change_leader()
     cluster.change_node("node-1", **change)
     assert (cluster.router.spec_version, cluster.live(cluster.router.id)) == before
+
+
+def test_new_node_counts_only_after_its_first_handshake() -> None:
+    cluster = RouterCluster(2)
+    description = cluster.node("node-1").description
+    description = replace(description, network_features=(*description.network_features, WIREGUARD, PROBES))
+    cluster.change_node("node-1", description=description, needs_first_handshake=True)
+    assert cluster.with_route().router_nodes() == ["node-0"]
+    cluster.change_node("node-1", needs_first_handshake=False)
+    assert cluster.router_nodes() == ["node-0", "node-1"]
 
 
 def test_nodes_that_cannot_run_the_image_do_not_count() -> None:

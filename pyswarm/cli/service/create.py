@@ -18,7 +18,7 @@ from pyswarm.cli.service.flags import apply_shared, share_data_option, shared_fl
 from pyswarm.cli.service.lists import by_key, create_lists, set_lists
 from pyswarm.cli.service.mode import MODES, new_mode
 from pyswarm.cli.service.networks import NETWORK, change_networks
-from pyswarm.cli.service.ports import close_database_ports
+from pyswarm.cli.service.ports import close_database_ports, ports_to_publish
 from pyswarm.cli.service.routes import ROUTE, change_routes
 from pyswarm.cli.service.secrets_configs import CONFIG, SECRET, add_references
 from pyswarm.cli.service.waiting import follow_change
@@ -88,6 +88,7 @@ def _random_name() -> str:
 @pass_waiting_client
 def create(client: Client, /, image: str, arguments: tuple[str, ...], **given: FlagValue) -> None:
     name = given["name"] or _random_name()
+    given["publish"] = ports_to_publish(image, given["network"], given["publish"], present=())
     close_database_ports(image, given["publish"])
     spec = service_spec(name, image, arguments, given)
     if main_of(spec):

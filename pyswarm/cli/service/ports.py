@@ -1,20 +1,23 @@
-"""Chooses the host address of a port for which --publish or --publish-add names none."""
+"""Keeps a database or cache closed to other hosts, unless --publish or --publish-add names an address."""
 
 from collections.abc import Sequence
 
 import click
 
-from core.database_ports import open_port_refusal
-from core.host_addresses import ANY_IPV4, LOOPBACK, is_loopback
+from core.database_ports import is_closed_database, open_port_refusal
+from core.host_addresses import ANY_IPV4, LOOPBACK, is_loopback, is_wildcard
 from core.known_software import is_database_port
 from pyswarm.cli.output.printing import print_text
 from pyswarm.common import api
 
+type PortFlags = Sequence[Sequence[api.Port]]
+"""The ports of each flag."""
 
-def close_database_ports(image: str, flags: Sequence[Sequence[api.Port]], present: Sequence[api.Port] = ()) -> None:
+
+def close_database_ports(image: str, flags: PortFlags, present: Sequence[api.Port] = ()) -> None:
     """Give each database's or cache's port without an address the loopback address, and say so.
 
-    `flags` has the ports of each flag. Raises click.ClickException if that would close one of the `present` ports.
+    Raises click.ClickException if that would close one of the `present` ports.
     """
     unstated = [port for ports in flags for port in ports if not port.get("HostIP")]
     private = [port for port in unstated if is_database_port(image, port["TargetPort"])]
@@ -28,6 +31,23 @@ def close_database_ports(image: str, flags: Sequence[Sequence[api.Port]], presen
         opened = f"{ANY_IPV4}:{_mapping(port)}" if is_short else f"host_ip={ANY_IPV4}"
         subject = f"Port {port['TargetPort']} of a database or cache"
         print_text(f"{subject} is published on {LOOPBACK} only; to open it, write {opened}", err=True)
+
+
+def ports_to_publish(
+    image: str, added: Sequence[api.NetworkReference], flags: PortFlags, present: Sequence[api.Port]
+) -> PortFlags:
+    """Return the `flags`, or none if they only allow a database onto the nodes' own network, which opens all ports.
+
+    Raises click.ClickException if the `added` networks would open a closed database, and no flag does.
+    """
+    published = [(port["TargetPort"], port.get("HostIP", "")) for port in present]
+    if all(network["Target"] != "host" for network in added) or not is_closed_database(image, published):
+        return flags
+    addresses = [port.get("HostIP", "") for ports in flags for port in ports]
+    if addresses and all(address and is_wildcard(address) for address in addresses):
+        return ()
+    advice = f"leave it out, or also publish {ANY_IPV4}:PORT:PORT to open it"
+    raise click.ClickException(f"the network `host` would open this database or cache to other hosts: {advice}")
 
 
 def _mapping(port: api.Port) -> str:

@@ -226,6 +226,19 @@ async def test_closed_database_moves_to_the_hosts_network_only_if_the_file_opens
     assert cluster.store.service_by_name("s_db").spec.task.node_networks == ("host",)
 
 
+async def test_commands_move_a_database_to_the_hosts_network_only_if_they_open_its_port(
+    pyswarm: PyswarmCli, cluster: MemoryCluster
+) -> None:
+    await pyswarm(*create("db", image="postgres"))
+    index = cluster.store.index
+    for command in (update("--network-add=host"), (*create("new")[:-1], "--network=host", "postgres")):
+        refused = await pyswarm.run(*command)
+        assert (refused.exit, cluster.store.index) == (1, index)
+        assert "would open this database or cache to other hosts" in refused.stderr
+    await pyswarm(*update("--network-add=host", "--publish-add=0.0.0.0:5432:5432"))
+    assert cluster.store.service_by_name("db").spec.task.node_networks == ("host",)
+
+
 async def test_database_stays_on_the_hosts_network_but_no_rollback_returns_it_there(
     pyswarm: PyswarmCli, cluster: MemoryCluster
 ) -> None:

@@ -214,9 +214,12 @@ def _has_canary(service: Service) -> bool:
 
 
 def _several_replicas(service: Service, mount: DataMount, refusal: str = "") -> Hazard:
+    separation = "put {{.Task.Slot}} into its volume's name"
+    if mount.is_local and not (mount.is_volume or mount.has_home):
+        separation = "set `max_replicas_per_node: 1`"
     message = (
         f"several replicas of {service.spec.name} may write to {mount} at the same time. Two copies of a "
-        "database damage its data: keep a database at one replica, or put {{.Task.Slot}} into its volume's name"
+        f"database damage its data: keep a database at one replica, or {separation}"
     )
     return Hazard(HazardCode.SECOND_WRITER, message, refusal, service=service.spec.name)
 

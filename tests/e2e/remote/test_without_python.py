@@ -1,6 +1,7 @@
 """Debian machines that have neither Python nor the internet become nodes, and run the README's application."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -10,24 +11,20 @@ import pytest
 
 from pyswarm.tools.dev.image import built_from_busybox
 from tests.support.checkout import ROOT, copy_checkout
-from tests.support.lab.cluster import fetch
-from tests.support.system.debian_machine import build_package
-from tests.support.system.new_machines import Machines, laptop, machines
+from tests.support.lab.images import build_images, import_flags
+from tests.support.servers.versions import THIS_VERSION
+from tests.support.system.debian_machine import DebianMachine, build_package
+from tests.support.system.new_machines import Machines, laptop, machines, provide_wheels
+from tests.support.system.released_machines import RELEASED_LOCK, released_client, using
 from tests.support.system.ssh import Laptop
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 
 __all__ = ["laptop", "machines"]
-COMPOSE = """
-services:
-  web:
-    build: .
-    ports: ["8080:80"]
-    x-routes: [{host: shop.test, port: 80}]
-    deploy: {replicas: 2}
-"""
 PAGE = "<h1>Hello from pyswarm</h1>"
+DEPLOY = ("deploy", "--resolve-image=never")
+systems = pytest.mark.parametrize("debian_13", [False, True], ids=["debian_12", "debian_13"])
 
 
 def install_client_from_wheel(laptop: Laptop, folder: Path) -> None:
@@ -40,34 +37,92 @@ def install_client_from_wheel(laptop: Laptop, folder: Path) -> None:
     laptop.program = str(laptop.folder / "bin/pyswarm")
 
 
+def new_hosts(machines: Machines, debian_13: bool, *offers: str) -> list[DebianMachine]:
+    engine = ("docker.io", "docker-cli", "docker-buildx") if debian_13 else ("docker.io",)
+    packages = (*engine, *offers)
+    return [machines.new(name, offers=packages, debian_13=debian_13, only_sshd=True) for name in ("m1", "w1")]
+
+
+def readme_project(folder: Path) -> Path:
+    project = shutil.copytree(ROOT / "examples/hello", folder / "shop")
+    compose = re.search(r"(?s)```yaml\n(.*?)```", (ROOT / "README.md").read_text())[1]
+    (project / "compose.yml").write_text(compose.replace("shop.example.com", "shop.test"))
+    (project / ".env").write_text("POSTGRES_PASSWORD=secret\n")
+    return project
+
+
+def import_images(hosts: list[DebianMachine]) -> None:
+    """Give the engines the images of the README's application. The machines reach no registry."""
+    (postgres,) = build_images("postgres")
+    flags = [flag for flag in import_flags("postgres") if "STOPSIGNAL" not in flag]  # Engine 20.10 refuses it
+    for host in hosts:
+        host.run("docker", "import", "-", "busybox", input=built_from_busybox())
+        host.run("docker", "import", *flags, "-", "postgres:17", input=Path(postgres).read_bytes())
+
+
+def sql(laptop: Laptop, query: str) -> str:
+    return laptop.pyswarm("exec", "shop_db", "psql", "-U", "postgres", "-tAc", query).stdout.strip()
+
+
+def check_shop_responds(machines: Machines, laptop: Laptop) -> None:
+    root = laptop.folder / "root.pem"
+    root.write_text(laptop.pyswarm("cert", "root").stdout)
+    for address in machines.addresses.values():
+        wait_for("the route responds", lambda address=address: PAGE in shop_page(address, root))
+
+
 def shop_page(address: str, root: Path) -> str:
     curl = ["curl", "-sf", "-m5", "--noproxy", "*", "--cacert", root, "--resolve", f"shop.test:443:{address}"]
     return subprocess.run([*curl, "https://shop.test"], capture_output=True, text=True).stdout
 
 
-@pytest.mark.parametrize("debian_13", [False, True], ids=["debian_12", "debian_13"])
+def containers(hosts: list[DebianMachine]) -> list[str]:
+    script = "docker ps -q | xargs -r docker inspect -f '{{.Name}} {{.State.StartedAt}}' | sort"
+    return [host.run("sh", "-c", script).stdout for host in hosts]
+
+
+@systems
 def test_wheel_and_package_set_up_hosts(machines: Machines, laptop: Laptop, tmp_path: Path, debian_13: bool) -> None:
-    engine = ("docker.io", "docker-cli", "docker-buildx") if debian_13 else ("docker.io",)
-    m1, w1 = (machines.new(name, offers=engine, debian_13=debian_13, only_sshd=True) for name in ("m1", "w1"))
+    hosts, project = new_hosts(machines, debian_13), readme_project(tmp_path)
     install_client_from_wheel(laptop, tmp_path)
-    project = shutil.copytree(ROOT / "examples/hello", tmp_path / "shop")
-    (project / "compose.yml").write_text(COMPOSE)
 
     print(laptop.pyswarm("init", "--ssh", "root@m1", cwd=project).stderr)
     print(laptop.pyswarm("node", "add", "--package", str(build_package()), "root@w1").stderr)
-    for host in (m1, w1):
+    for host in hosts:
         assert not list(host.disk.glob("usr/bin/python*"))
         roots = "import ssl; print(len(ssl.create_default_context().get_ca_certs()))"
         assert int(host.run("/opt/pyswarm/current/bin/python3", "-c", roots).stdout) > 100
 
-    m1.run("docker", "import", "-", "busybox", input=built_from_busybox())  # the machines reach no registry
-    deployed = laptop.pyswarm("deploy", cwd=project).stdout
-    assert "Available at https://shop.test" in deployed
-    root = tmp_path / "root.pem"
-    root.write_text(laptop.pyswarm("cert", "root").stdout)
-    for address in machines.addresses.values():
-        assert fetch(address, 8080, timeout=30) == PAGE
-        wait_for("the route responds", lambda address=address: PAGE in shop_page(address, root))
+    import_images(hosts)
+    assert "Available at https://shop.test" in laptop.pyswarm(*DEPLOY, cwd=project).stdout
+    check_shop_responds(machines, laptop)
+    assert sql(laptop, "select 6 * 7") == "42"
+
+
+@systems
+def test_wheel_and_package_upgrade_the_last_release(
+    machines: Machines, laptop: Laptop, tmp_path: Path, debian_13: bool
+) -> None:
+    hosts, project = new_hosts(machines, debian_13, "python3-venv"), readme_project(tmp_path)
+    for host in hosts:
+        provide_wheels(host.disk, "3.13" if debian_13 else "3.11", tmp_path, RELEASED_LOCK)
+    with using(laptop, released_client(tmp_path / "released")):
+        laptop.pyswarm("init", "--ssh", "root@m1", cwd=project)
+        laptop.pyswarm("node", "add", "root@w1")
+        import_images(hosts)
+        laptop.pyswarm(*DEPLOY, cwd=project)
+        sql(laptop, "create table orders as select 42 as id")
+    before = containers(hosts)
+
+    install_client_from_wheel(laptop, tmp_path)
+    print(laptop.pyswarm("node", "upgrade", "root@m1").stderr)
+    print(laptop.pyswarm("node", "upgrade", "--package", str(build_package()), "root@w1").stderr)
+
+    assert laptop.pyswarm("node", "ls", "--format", "{{.PyswarmVersion}}").lines == [THIS_VERSION] * 2
+    check_shop_responds(machines, laptop)
+    assert sql(laptop, "select id from orders") == "42"
+    assert "No changes" in laptop.pyswarm(*DEPLOY, cwd=project).stdout
+    assert containers(hosts) == before
 
 
 def test_host_without_apt_gets_pyswarm_and_is_told_what_it_lacks(machines: Machines, laptop: Laptop) -> None:

@@ -16,14 +16,14 @@ from tests.support.system.ssh import Laptop
 
 MANAGERS = ("m1", "m2", "m3")
 WORKERS = ("w1", "w2")
-_LOCK = PROJECT / "tests/released/requirements.lock"
+RELEASED_LOCK = PROJECT / "tests/released/requirements.lock"
 
 
 def released_client(folder: Path) -> str:
     """Install the last release beside this version's libraries, and return its command."""
     pip = (sys.executable, "-m", "pip", "install", "-q", "--no-deps", "--target", folder / "installed")
     source = unpack_last_release(folder / "source")
-    shutil.copy(_LOCK, source)  # the archive has none
+    shutil.copy(RELEASED_LOCK, source)  # the archive has none
     subprocess.run([*pip, source], check=True)
     program = folder / "pyswarm"
     program.write_text(f'#!/bin/sh\nPYTHONPATH={folder}/installed exec {sys.executable} -P -m pyswarm "$@"\n')
@@ -45,7 +45,7 @@ def add_machines(machines: Machines, *names: str) -> None:
     """Boot machines with the image `app`, and with what the last release installs: venv, and libraries from PyPI."""
     for name in names:
         machine = machines.new(name, offers=["python3-venv"])
-        provide_wheels(machine.disk, python_of(machine.disk), machine.disk.parent, _LOCK)
+        provide_wheels(machine.disk, python_of(machine.disk), machine.disk.parent, RELEASED_LOCK)
         machine.run("docker", "import", "-", "app", input=built_from_busybox())
 
 

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Collection, Sequence
+from itertools import pairwise
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
@@ -29,6 +30,8 @@ class Software(NamedTuple):
     """Whether clients outside the cluster are usual, such as those of a broker or of web pages."""
     servers: tuple[str, ...] = ()
     """The file names of its server's program."""
+    data_flags: tuple[tuple[str, str], ...] = ()
+    """The server's flags that choose the files from which it loads its data, each with its default."""
 
 
 STORES = (
@@ -46,8 +49,16 @@ STORES = (
         ("mysql", "mariadb", "percona"),
         r"/var/lib/mysql|/bitnami/(mysql|mariadb)",
         servers=("mysqld", "mariadbd"),
+        data_flags=(("--datadir", "/var/lib/mysql"),),
     ),
-    Software("MongoDB", (27017,), ("mongo", "mongodb"), r"/data/db|/bitnami/mongodb", servers=("mongod",)),
+    Software(
+        "MongoDB",
+        (27017,),
+        ("mongo", "mongodb"),
+        r"/data/db|/bitnami/mongodb",
+        servers=("mongod",),
+        data_flags=(("--dbpath", "/data/db"),),
+    ),
     Software("SQL Server", (1433,)),
     Software("Oracle", (1521,)),
     Software("CockroachDB", (26257,), ("cockroach",)),
@@ -63,7 +74,13 @@ STORES = (
     Software("ClickHouse", images=("clickhouse", "clickhouse-server")),
     Software("InfluxDB", images=("influxdb",), setup_ports=(9999,)),
     Software("Prometheus", images=("prometheus",), is_public=True),
-    Software("Redis", (6379,), ("redis", "valkey", "keydb"), servers=("redis-server", "valkey-server", "keydb-server")),
+    Software(
+        "Redis",
+        (6379,),
+        ("redis", "valkey", "keydb"),
+        servers=("redis-server", "valkey-server", "keydb-server"),
+        data_flags=(("--appendonly", "no"), ("--dir", "/data"), ("--dbfilename", "dump.rdb")),
+    ),
     Software("Memcached", (11211,), ("memcached",)),
     Software(
         "RabbitMQ", (5672,), ("rabbitmq",), early_ports=(4369, 25672, 15672, 15692), needs_hostname=True, is_public=True
@@ -123,6 +140,20 @@ def server_of(image: str, command: Sequence[str]) -> Software | None:
         return None
     has_only_flags = not command or command[0].startswith("-")
     return known if has_only_flags or PurePosixPath(command[0]).name in known.servers else None
+
+
+def image_of_server(command: Sequence[str]) -> str:
+    """Return the name of the public image whose server the command starts; empty for another program."""
+    program = PurePosixPath(command[0]).name if command else ""
+    return next((software.images[0] for software in STORES if program in software.servers), "")
+
+
+def data_flags_of(image: str, command: Sequence[str]) -> dict[str, str]:
+    """Return the values of the server's `data_flags`, given as `--flag value` or `--flag=value`, or their defaults."""
+    server = server_of(image, command)
+    values = dict(server.data_flags if server is not None else ())
+    words = [part for word in command for part in word.split("=", 1)]
+    return values | {flag: value.rstrip("/") for flag, value in pairwise(words) if flag in values}
 
 
 def is_official_postgres(image: str) -> bool:

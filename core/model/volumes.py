@@ -177,6 +177,8 @@ class Volume:
     """The cluster's backup plan, if it covers the volume. A label takes precedence."""
     replaced_at: int = 0
     """When the volume last got other data than by a user's restore: by an adoption, an empty start or a recovery."""
+    database_directory: str = ""
+    """The data directory of the last PostgreSQL server, relative to the volume. It outlives the server's service."""
 
     @property
     def labels(self) -> Mapping[str, str]:

@@ -204,6 +204,8 @@ def parse_backup(text: str) -> BackupPlan | None:
     if _is_off(text):
         return None
     target, options = _words(text, ("every", "keep", "cron", "timezone"), _BACKUP_EXAMPLE)
+    if _is_off(target):
+        raise InvalidArgument(f"{_OFF} takes no options: to keep the backups, name a target in its place")
     if "every" in options and "cron" in options:
         raise InvalidArgument("give either every or cron, not both")
     if "timezone" in options and "cron" not in options:

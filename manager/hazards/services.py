@@ -3,10 +3,10 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import product
-from posixpath import normpath
 
 from core.docker.images import PROJECT_PATH
-from core.model import Mount, MountType, Node, Service, ServiceMode, Task, TaskState
+from core.known_software import software_of
+from core.model import ContainerSpec, Mount, MountType, Node, Service, ServiceMode, Task, TaskState, Volume
 from core.settings.hazards import HazardCode
 from core.settings.paths import SHARED
 from core.settings.routes import is_router
@@ -16,10 +16,12 @@ from core.settings.unnamed_volumes import is_unnamed
 from core.settings.volumes import PLACEMENT, Policy
 from core.words import shortened
 from manager.hazards.proposal import Hazard, Proposal, for_services, listed, promotions, service_changes, services_named
-from manager.rules.bindings import has_order_start_first, size_of, users_of
+from manager.hazards.writers import is_same_program
+from manager.rules.bindings import has_order_start_first, present, size_of, users_of
 from manager.rules.conditions import RUNS, condition_of
 from manager.rules.data import DataMount, abandoned_volumes, data_mounts, node_with_cache, unbound_data, written_data
 from manager.rules.databases import holds_database, is_database
+from manager.rules.mounts import mount_targets, mounted_by
 from manager.rules.nodes import hostname_of
 from manager.rules.sidecars import is_sidecar, main_of, members_of
 from manager.rules.tasks import may_have, replaces_tasks, satisfies
@@ -50,6 +52,23 @@ def hidden_data(view: View, proposal: Proposal) -> Iterator[Hazard]:
         yield from (hazard._replace(refusal="") for hazard in _changed_mounts(view, proposal, old, new))
 
 
+def options_for_local_volumes(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    """Refuse a new driver or driver_opts for a volume with data on its home's disk. Only other nodes would use them."""
+    for old, new in service_changes(view, proposal):
+        known = {mounted.name for mounted in mounted_by(old, 1) if mounted.options} if old else set()
+        for mounted in mounted_by(new, 1):
+            volume = view.named(Volume, mounted.name)
+            if volume is None or not volume.has_data or not mounted.options or mounted.name in known:
+                continue
+            if any(node.id == volume.node_id and not local.options for node, local in present(view, mounted.name)):
+                yield Hazard(
+                    HazardCode.SPLIT,
+                    f"volume {mounted.name} keeps its data on the disk of {volume.hostname}, whatever its driver and "
+                    f"driver_opts say, so {new.spec.name} would find other data on other nodes",
+                    "Remove them, or give the volume a new name",
+                )
+
+
 def renamed_with_volumes(view: View, proposal: Proposal) -> Iterator[Hazard]:
     """Yield a hazard if a new service has an empty volume at the path at which a removed one has its data."""
     changes = list(service_changes(view, proposal))
@@ -73,7 +92,7 @@ def _refusal(volume: str, service: Service, target: str) -> str:
 
 def _changed_mounts(view: View, proposal: Proposal, old: Service, new: Service) -> Iterator[Hazard]:
     new_mounts = data_mounts(view, new)
-    added_targets = sorted(mount_targets(new) - mount_targets(old))
+    added_targets = sorted(mount_targets(new.spec.task.container) - mount_targets(old.spec.task.container))
     for mount in data_mounts(view, old):
         if not mount.hosts or mount.is_cache or mount.name in proposal.left_data or is_unnamed(mount.name):
             continue
@@ -81,7 +100,7 @@ def _changed_mounts(view: View, proposal: Proposal, old: Service, new: Service) 
         starts_empty = _loses_database(view, new, mount, kept)
         if kept:
             texts = _changes_of_kept(new.spec.name, mount, kept, added_targets)
-            refusal = LEAVE_DATA.format(mount.name) if starts_empty else ""
+            refusal = LEAVE_DATA.format(mount.name) if starts_empty or _moves_alone(old, new, mount, kept) else ""
             yield from (Hazard(HazardCode.HIDDEN, text, refusal) for text in texts)
             continue
         place = _hosts(mount) if mount.is_local else "the storage behind it"
@@ -94,22 +113,37 @@ def _changed_mounts(view: View, proposal: Proposal, old: Service, new: Service) 
         yield Hazard(HazardCode.HIDDEN, _no_longer_mounted(str(mount), new.spec.name, place) + advice, refusal)
 
 
+def _moves_alone(old: Service, new: Service, mount: DataMount, kept: Sequence[DataMount]) -> bool:
+    """Return whether a writable mount leaves its path, although nothing tells the program of another one."""
+    before, after = old.spec.task.container, new.spec.task.container
+    has_same_settings = (before.env, before.dir) == (after.env, after.dir)
+    has_moved = mount.writes and all(item.target != mount.target for item in kept)
+    return has_moved and has_same_settings and is_same_program(old.spec, new.spec)
+
+
 def _loses_database(view: View, new: Service, old: DataMount, kept: Sequence[DataMount]) -> bool:
     """Return whether a database would find no database at its data directory. `kept` are the volume's new mounts."""
     container = new.spec.task.container
     if not (old.is_volume and old.writes):
         return False
-    if any(normal_path(item.target) == old.target and _may_have_database(view, item) for item in container.mounts):
+    successors = (item for item in container.mounts if normal_path(item.target) == old.target)
+    if any(_may_have_database(view, item, container) for item in successors):
         return False
     return holds_database(container, old.target) and not any(holds_database(container, item.target) for item in kept)
 
 
-def _may_have_database(view: View, mount: Mount) -> bool:
+def _may_have_database(view: View, mount: Mount, server: ContainerSpec) -> bool:
     """Return False for a tmpfs, and for a volume that only other programs use, as after a swap of two names."""
     users = users_of(view, mount.source) if mount.type is MountType.VOLUME else ()
     if users:
-        return any(is_database(service.spec.task.container) for service in users)
+        return any(_is_same_database(service.spec.task.container, server) for service in users)
     return mount.type is not MountType.TMPFS
+
+
+def _is_same_database(one: ContainerSpec, other: ContainerSpec) -> bool:
+    """Return False if `one` is no database, or if the images are known to be different ones."""
+    programs = {software_of(one.image), software_of(other.image)} - {None}
+    return is_database(one) and len(programs) <= 1
 
 
 def _changes_of_kept(
@@ -131,10 +165,15 @@ def _changes_of_kept(
 
 
 def _rename_advice(old: DataMount, new_mounts: Sequence[DataMount]) -> str:
-    """Return further sentences if an empty volume takes the place of the volume `old`."""
+    """Return further sentences if a mount without known data takes the place of `old`.
+
+    Another folder may be the same one after a move, so the client checks it.
+    """
     new = next((mount for mount in new_mounts if mount.target == old.target), None)
-    if new is None or is_unnamed(old.name) or not old.is_volume or not _is_empty_volume(new):
+    if new is None or is_unnamed(old.name) or new.hosts or not new.is_local or not (old.is_volume or new.is_volume):
         return ""
+    if not (old.is_volume and new.is_volume):
+        return f". The service starts with {new}, which may be empty. Mount {old} again, or first copy the data"
     text = f". The service starts with the empty {new}. To keep the data, mount the old volume"
     if old.is_per_slot:  # with the first slot's name, all replicas would share one volume
         return f"{text}: in a compose file, keep its `name:`"
@@ -331,14 +370,6 @@ def _served(view: View, service: Service, tasks: Sequence[Task]) -> list[DataMou
         for slot in sorted({task.slot or 1 for task in tasks}):
             found.update({mount.name: mount for mount in written_data(view, member, slot)})
     return list(found.values())
-
-
-def mount_targets(service: Service) -> set[str]:
-    container = service.spec.task.container
-    targets = [mount.target for mount in container.mounts]
-    if container.run_options is not None:
-        targets += [text.partition(":")[0] for text in container.run_options.tmpfs]
-    return set(map(normpath, targets))
 
 
 def _hosts(mount: DataMount) -> str:

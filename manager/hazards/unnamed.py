@@ -11,10 +11,10 @@ from core.settings.service import settings_of
 from core.settings.unnamed_volumes import is_unnamed
 from core.settings.volumes import Policy
 from manager.hazards.proposal import Hazard, Proposal, promotions, service_changes, services_named
-from manager.hazards.services import LEAVE_DATA, mount_targets, restarted_services, running_tasks
+from manager.hazards.services import LEAVE_DATA, restarted_services, running_tasks
 from manager.hazards.writers import is_same_program
 from manager.rules.bindings import policy_of, size_of
-from manager.rules.mounts import is_at, is_covered, unnamed_volumes
+from manager.rules.mounts import is_at, is_covered, mount_targets, unnamed_volumes
 from manager.rules.sidecars import is_sidecar
 from manager.state.store import View
 
@@ -96,7 +96,7 @@ def _deleted_by_stop(view: View, service: Service) -> Iterator[Hazard]:
     for task in running_tasks(view, service):
         if not _keeps_data(task) and task.job_iteration is None:
             declared = task.status.container.image_volumes if task.status.container else ()
-            paths |= set(map(normpath, declared)) - mount_targets(service)
+            paths |= set(map(normpath, declared)) - mount_targets(service.spec.task.container)
             volumes = (mount for mount in task.spec.container.mounts if mount.type is MountType.VOLUME)
             paths |= {mount.target for mount in volumes if not (mount.source or mount.read_only)}
     if paths and not is_sidecar(service):
@@ -123,10 +123,10 @@ def _deleted_with(view: View, service: Service, new_spec: ServiceSpec) -> Iterat
     name = service.spec.name
     container = tasks[0].status.container
     declared = set(map(normpath, container.image_volumes if container else ()))
-    new_targets = mount_targets(Service(spec=new_spec))
+    new_targets = mount_targets(new_spec.task.container)
     for path in sorted(declared - new_targets):
         yield Hazard(HazardCode.UNNAMED_VOLUME, on_unnamed_volume(name, path))
-    for path in sorted(declared & (new_targets - mount_targets(service))):
+    for path in sorted(declared & (new_targets - mount_targets(service.spec.task.container))):
         yield Hazard(
             HazardCode.UNNAMED_VOLUME,
             f"the new mount of {name} at {path} does not get the present data, which is in a volume without a "

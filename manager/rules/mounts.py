@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import lru_cache
+from posixpath import normpath
 from typing import NamedTuple
 
 from core.gotemplate import Budget, TemplateError
@@ -161,3 +162,10 @@ def _expanded(key: _Key) -> Mounted | None:
         return _mounted(mount_of("a", key.slot), mount_of("b", key.slot), mount_of("a", key.slot + 1))
     except TemplateError:
         return None  # the task's node reports the error
+
+
+def mount_targets(container: ContainerSpec) -> set[str]:
+    targets = [mount.target for mount in container.mounts]
+    if container.run_options is not None:
+        targets += [text.partition(":")[0] for text in container.run_options.tmpfs]
+    return set(map(normpath, targets))

@@ -19,6 +19,7 @@ from core.model import (
 )
 from core.settings.stops import StopReason
 from manager.orchestrator.moves import move_if_needed
+from manager.rules import postgres
 from manager.rules.bindings import (
     Binding,
     bindings_of,
@@ -291,8 +292,14 @@ def _is_current(view: View, task: Task, claim: VolumeClaim) -> bool:
 
 def _note_data(tx: Transaction, task: Task, claim: VolumeClaim) -> None:
     volume = tx.get(Volume, claim.volume_id)
-    if volume is not None and not volume.has_data and _is_current(tx, task, claim) and homes.may_have_written(task):
-        tx.update(replace(volume, has_data=True))
+    if volume is None or not homes.may_have_written(task):
+        return
+    directory = volume.database_directory
+    place = postgres.place_of(task.spec.container) if is_live(task) or not directory else None
+    if place is not None and place.source == claim.name:
+        directory = place.inside
+    if (not volume.has_data or directory != volume.database_directory) and _is_current(tx, task, claim):
+        tx.update(replace(volume, has_data=True, database_directory=directory))
 
 
 def _follows_home(volume: Volume, binding: Binding, task: Task) -> bool:

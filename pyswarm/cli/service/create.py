@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 import click
 
+from core.known_software import image_of_server
 from pyswarm.cli.output.printing import print_once
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import FlagValue, command
@@ -88,8 +89,9 @@ def _random_name() -> str:
 @pass_waiting_client
 def create(client: Client, /, image: str, arguments: tuple[str, ...], **given: FlagValue) -> None:
     name = given["name"] or _random_name()
-    given["publish"] = ports_to_publish(image, given["network"], given["publish"], present=())
-    close_database_ports(image, given["publish"])
+    public_image = image_of_server(arguments) or image
+    given["publish"] = ports_to_publish(public_image, given["network"], given["publish"], present=())
+    close_database_ports(public_image, given["publish"])
     spec = service_spec(name, image, arguments, given)
     if main_of(spec):
         _follow_main(client, spec, given)

@@ -29,6 +29,7 @@ from pyswarm.client.compose.networks import (
     networks_of,
     shares_network,
 )
+from pyswarm.client.compose.ports import check_ports_of_sidecar
 from pyswarm.client.compose.routes import mistaken_route_keys
 from pyswarm.client.compose.run_options import ignored_namespaces, run_options
 from pyswarm.client.compose.section import Section
@@ -146,6 +147,8 @@ def _ignored_in_sidecar(service: Section, stack: Stack, name: str) -> Iterator[s
     for key in ("update_config", "rollback_config"):
         if key in deploy and deploy.table[key] != other.section("deploy").table.get(key):
             yield _ignored(deploy, key, f"a sidecar is replaced together with {main}, by that service's settings")
+    if shares_network(stack, name):
+        check_ports_of_sidecar(service, other, stack)
     if "networks" in service and shares_network(stack, name):
         reason = f"the service shares the network of {main}"
         if set(networks_of(service)) != set(networks_of(other)):
@@ -169,7 +172,8 @@ def _ignored_network_keys(service: Section, stack: Stack, name: str) -> Iterator
         for port in service.sections("ports"):
             if not is_wildcard(port.host_address("host_ip")):
                 port.fail("", f"{reason}, and let the program listen on this address")
-        yield _ignored(service, "ports", reason)
+        if not any(port.host_address("host_ip") for port in service.sections("ports")):  # a database needs this
+            yield _ignored(service, "ports", reason)
     if "networks" in service and mode in MODES:
         reason = f"the service has `network_mode: {mode}`: remove one of the keys"
         if mode == HOST_MODE:

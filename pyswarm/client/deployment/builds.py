@@ -23,9 +23,9 @@ from pyswarm.client.deployment.stack_images import image_of
 from pyswarm.client.deployment.unset_variables import check_arguments
 from pyswarm.client.errors import OperationFailed, TimedOut
 from pyswarm.client.formatting import tagged_image_name
-from pyswarm.client.images.dockerfile import base_images
 from pyswarm.client.images.inputs import Inputs
 from pyswarm.client.images.upload import IMAGES, copy_progress, report_deletions, waiting_for_copies
+from pyswarm.client.inputs.dockerfile import base_images
 from pyswarm.client.lookups import services_by_name
 from pyswarm.client.retry import is_temporary
 from pyswarm.common import api

@@ -19,7 +19,7 @@ from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import is_external, object_name, service_name
 from pyswarm.client.compose.networks import is_on_host_network, network_bodies
 from pyswarm.client.compose.objects import file_bodies
-from pyswarm.client.compose.ports import host_address, is_private_by_default
+from pyswarm.client.compose.ports import host_address, is_private_by_default, public_image
 from pyswarm.client.compose.repeats import once_each
 from pyswarm.client.compose.routes import KEY as ROUTES_KEY
 from pyswarm.client.compose.routes import mistaken_route_keys
@@ -331,7 +331,7 @@ def _check_existing(stack: Stack, desired: DesiredStack, existing: Sequence[api.
         spec, section = specs.get(body["Name"]), Section(stack.services[key], f"services.{key}")
         if spec is None:
             if is_on_host_network(section, stack):
-                _check_opened(section, body["TaskTemplate"]["ContainerSpec"]["Image"], published=())
+                _check_opened(section, published=())
             continue
         remove = f"remove it first: pyswarm service rm {body['Name']}"
         if (spec.get("Labels") or {}).get(STACK) != name:
@@ -353,13 +353,13 @@ def _check_move_to_host_network(service: Section, current: api.ServiceSpec) -> N
         return
     present = (current.get("EndpointSpec") or {}).get("Ports") or ()
     published = [(port["TargetPort"], port.get("HostIP", "")) for port in present]
-    _check_opened(service, template["ContainerSpec"]["Image"], published)
+    _check_opened(service, published)
 
 
-def _check_opened(service: Section, image: str, published: Sequence[tuple[int, str]]) -> None:
+def _check_opened(service: Section, published: Sequence[tuple[int, str]]) -> None:
     """Raise StackError for a closed database on the nodes' own network. `published` are its present ports."""
     is_opened = any(port.host_address("host_ip") for port in service.sections("ports"))  # only wildcards are valid
-    if is_closed_database(image, published) and not is_opened:
+    if is_closed_database(public_image(service), published) and not is_opened:
         key = "network_mode" if "network_mode" in service else "networks"
         advice = f"remove this key, or write {ANY_IPV4}:PORT:PORT under `ports` to open it"
         service.fail(key, f"the network `host` would open this database or cache to other hosts: {advice}")

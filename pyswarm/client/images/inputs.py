@@ -11,6 +11,7 @@ from core.text import decode
 from pyswarm.client.compose.builds import Build
 from pyswarm.client.images.context import UMASKS, Context
 from pyswarm.client.images.dockerignore import Ignored
+from pyswarm.client.inputs.dockerfile import dockerfile_of
 from pyswarm.common.builds.recipe import MAIN, Recipe, Sources
 
 _MAX_FILE = 256 << 10
@@ -100,15 +101,6 @@ class Inputs:
         # `--pull` would look for the images of other services in a registry.
         chosen = [flag for flag in (*self.recipe.flags, *flags) if flag != "--pull" or not self.bases]
         return replace(self.recipe, platform=platform, flags=chosen)
-
-
-def dockerfile_of(context: str, name: str) -> Path | None:
-    """Return None if the Dockerfile is inline, and so has no name, or is in a context that is no folder."""
-    if not name or not context.startswith("/"):
-        return None
-    path = Path(context, name)
-    lower = path.with_name("dockerfile")  # Docker also accepts this name
-    return lower if path.name == "Dockerfile" and not path.exists() and lower.is_file() else path
 
 
 def read_small_file(path: Path) -> bytes:

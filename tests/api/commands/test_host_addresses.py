@@ -1,5 +1,6 @@
 """Published ports with a host address, in the commands `pyswarm` and `docker` and in compose files."""
 
+import json
 from dataclasses import replace
 from pathlib import Path
 
@@ -224,6 +225,41 @@ async def test_closed_database_moves_to_the_hosts_network_only_if_the_file_opens
     moved = await pyswarm(*DEPLOY, stdin=file_on_host_network(image, "'0.0.0.0:5432:5432'"))
     assert "closes its published" not in moved.stdout + moved.stderr
     assert cluster.store.service_by_name("s_db").spec.task.node_networks == ("host",)
+
+
+@pytest.mark.parametrize(
+    ("keys", "dockerfile", "is_database"),
+    [
+        ({"build": "."}, "FROM postgres:17", True),
+        ({"build": {"context": ".", "args": {"BASE": "redis"}}}, "FROM $BASE AS base\nFROM base", True),
+        ({"build": "."}, "FROM postgres AS tools\nFROM python\nCOPY --from=tools /bin/psql /bin", False),
+        ({"image": "own", "command": "redis-server --port 7000"}, "", True),
+    ],
+)
+@pytest.mark.usefixtures("cluster")
+async def test_database_in_an_own_image_stays_closed(pyswarm: PyswarmCli, tmp_path, keys, dockerfile, is_database):
+    file = tmp_path / "compose.yml"
+    file.write_text(json.dumps({"services": {"db": keys | {"network_mode": "host"}}}))
+    (tmp_path / "Dockerfile").write_text(dockerfile)
+    plan = await pyswarm.run("stack", "plan", "--resolve-image=never", "-c", str(file), "s")
+    assert ("would open this database" in plan.stderr) == is_database
+
+
+async def test_port_of_a_known_server_in_an_own_image_is_closed(pyswarm: PyswarmCli, cluster: MemoryCluster):
+    server = ("redis-server", "--port", "7000")
+    await pyswarm(*create("db", "7000:7000", image="own"), *server)
+    service = {"image": "own", "command": server, "ports": ["7001:7000"]}
+    await pyswarm(*DEPLOY, stdin=json.dumps({"services": {"db": service}}))
+    assert ports(cluster) + ports(cluster, "s_db") == ["127.0.0.1:7000/tcp", "127.0.0.1:7001/tcp"]
+
+
+@pytest.mark.parametrize(("port", "exit_code"), [("6381:6381", 1), ("0.0.0.0:6381:6381", 0), ("8080:80", 0)])
+@pytest.mark.usefixtures("cluster")
+async def test_port_of_a_main_service_opens_no_database_in_its_sidecar(pyswarm: PyswarmCli, port, exit_code):
+    cache = {"image": "redis", "network_mode": "service:web", "command": "redis-server --port 6381"}
+    text = json.dumps({"services": {"web": {"image": "web", "ports": [port]}, "cache": cache}})
+    result = await pyswarm.run(*DEPLOY, stdin=text)
+    assert (result.exit, "write 127.0.0.1:6381:6381 to close it" in result.stderr) == (exit_code, bool(exit_code))
 
 
 async def test_commands_move_a_database_to_the_hosts_network_only_if_they_open_its_port(

@@ -13,9 +13,9 @@ from pyswarm.client.compose.load import load
 from pyswarm.client.errors import ApiError
 from pyswarm.client.images.builders import Built, ClientBuilder
 from pyswarm.client.images.building import Building, best_builder, node_architectures
-from pyswarm.client.images.dockerfile import base_images
 from pyswarm.client.images.inputs import Inputs
 from pyswarm.client.images.local import name_in_cluster
+from pyswarm.client.inputs.dockerfile import base_images
 from pyswarm.common.builds.docker import Docker
 from pyswarm.common.builds.recipe import build_arguments
 

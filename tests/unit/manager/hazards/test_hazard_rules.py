@@ -149,6 +149,55 @@ def test_postgres_must_find_its_data_in_the_volume_again(cluster, old, new, is_r
     cluster.deploy(old)
     assert any(hazard.refusal for hazard in judge(cluster, "hidden", new)) == is_refused
     assert not judge(cluster, "hidden", new, left_data=["data"])
+    cluster.write(lambda tx: remove_service(tx, "db"))
+    assert any(hazard.refusal for hazard in judge(cluster, "hidden", new)) == is_refused, "after its removal"
+
+
+@pytest.mark.parametrize(
+    ("image", "before", "after", "expected"),
+    [
+        ("redis:8", "redis-server", "redis-server --appendonly yes", "refused"),
+        ("redis:8", "--appendonly yes", "--appendonly yes --dir /tmp", "refused"),
+        ("redis:8", "", "--appendonly no --dir /data/ --maxmemory 1g", "silent"),
+        ("redis:8", "--appendonly yes", "redis-check-aof", "silent"),
+        ("own", "", "--dir /tmp", "silent"),
+    ],
+)
+def test_flags_that_choose_other_data_files_are_refused(cluster, image, before, after, expected):
+    old, new = (service("db", mount(), image=image, args=tuple(text.split())) for text in (before, after))
+    cluster.deploy(old)
+    assert outcome(judge(cluster, "hidden", new)) == expected
+    assert not judge(cluster, "hidden", new, left_data=["data"])
+
+
+@pytest.mark.parametrize(
+    ("new", "expected"),
+    [
+        (service("db", FOLDER), "refused"),
+        (service("db", replace(mount(), target="/dta")), "refused"),
+        (service("db", replace(mount(), target="/files"), env=("FOLDER=/files",)), "warned"),
+    ],
+)
+def test_program_must_find_its_volume_at_the_same_path(cluster, new, expected):
+    cluster.deploy(service("db", mount()))
+    assert outcome(judge(cluster, "hidden", new)) == expected
+    assert not judge(cluster, "hidden", new, left_data=["data"])
+
+
+def test_two_kinds_of_databases_cannot_swap_their_volumes(cluster):
+    def specs(of_postgres, of_redis):
+        db = service("db", replace(mount(of_postgres), target=OLD_LAYOUT.target), image="postgres:17")
+        return db, service("cache", replace(mount(of_redis), target="/data"), image="redis")
+
+    for spec in specs("one", "two"):
+        cluster.deploy(spec)
+    assert [bool(hazard.refusal) for hazard in judge(cluster, "hidden", *specs("two", "one"))] == [True, True]
+
+
+def test_volume_with_local_data_gets_no_driver_options(cluster):
+    assert not judge(cluster, "split", service("db", NFS))
+    cluster.deploy(service("db", mount()))
+    assert outcome(judge(cluster, "split", service("db", NFS))) == "refused"
 
 
 @pytest.mark.parametrize(

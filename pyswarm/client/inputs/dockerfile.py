@@ -1,0 +1,46 @@
+"""Finds a build's Dockerfile, and the images that it builds on."""
+
+import re
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+_CONTINUATION = re.compile(r"\\[ \t]*\r?\n")
+_ARG = re.compile(r"""^[ \t]*ARG[ \t]+(\w+)=["']?([^\s"']*)""", re.IGNORECASE | re.MULTILINE)
+_FROM = re.compile(r"^[ \t]*FROM[ \t]+(?:--\S+[ \t]+)*(\S+)(?:[ \t]+AS[ \t]+(\S+))?", re.IGNORECASE | re.MULTILINE)
+_FROM_FLAG = re.compile(r"^[ \t]*(?:COPY|RUN)[ \t].*?[-,=]from=([^\s,]+)", re.IGNORECASE | re.MULTILINE)
+_VARIABLE = re.compile(r"\$(?:\{(\w+)(?::?-([^}]*))?\}|(\w+))")
+
+
+def dockerfile_of(context: str, name: str) -> Path | None:
+    """Return None if the Dockerfile is inline, and so has no name, or is in a context that is no folder."""
+    if not name or not context.startswith("/"):
+        return None
+    path = Path(context, name)
+    lower = path.with_name("dockerfile")  # Docker also accepts this name
+    return lower if path.name == "Dockerfile" and not path.exists() and lower.is_file() else path
+
+
+def base_images(dockerfile: str, args: Mapping[str, str]) -> set[str]:
+    """Return the names after `FROM` and `--from=`, with the values of variables, and without those of stages."""
+    text = _CONTINUATION.sub(" ", dockerfile)
+    starts = _FROM.findall(text)
+    names = [*(name for name, _ in starts), *_FROM_FLAG.findall(text)]
+    stages = {stage.lower() for name, stage in starts if stage != name}
+    return {name for name in _expanded(names, text, args) if name.lower() not in stages}
+
+
+def last_base_image(dockerfile: str, args: Mapping[str, str]) -> str:
+    """Return the image from which the last stage derives; empty without a `FROM`."""
+    text = _CONTINUATION.sub(" ", dockerfile)
+    starts = _FROM.findall(text)
+    names = _expanded([name for name, _ in starts], text, args)
+    images: dict[str, str] = {}
+    image = ""
+    for name, (_, stage) in zip(names, starts, strict=True):
+        image = images[stage.lower()] = images.get(name.lower(), name)
+    return image
+
+
+def _expanded(names: Sequence[str], text: str, args: Mapping[str, str]) -> list[str]:
+    values = {**dict(reversed(_ARG.findall(text))), **args}
+    return [_VARIABLE.sub(lambda found: values.get(found[1] or found[3]) or found[2] or "", name) for name in names]

@@ -122,6 +122,8 @@ def test_wheel_and_package_upgrade_the_last_release(
     check_shop_responds(machines, laptop)
     assert sql(laptop, "select id from orders") == "42"
     assert "No changes" in laptop.pyswarm(*DEPLOY, cwd=project).stdout
+    print(laptop.pyswarm("stack", "ps", "--no-trunc", "shop").stdout)
+    print(*(host.run("journalctl", "-u", "pyswarm").stdout for host in hosts))
     assert containers(hosts) == before
 
 

@@ -31,7 +31,8 @@ class Software(NamedTuple):
     servers: tuple[str, ...] = ()
     """The file names of its server's program."""
     data_flags: tuple[tuple[str, str], ...] = ()
-    """The server's flags that choose the files from which it loads its data, each with its default."""
+    """The server's flags that choose the files from which it loads its data, each with its default. The first one sets
+    the data directory."""
 
 
 STORES = (
@@ -79,7 +80,7 @@ STORES = (
         (6379,),
         ("redis", "valkey", "keydb"),
         servers=("redis-server", "valkey-server", "keydb-server"),
-        data_flags=(("--appendonly", "no"), ("--dir", "/data"), ("--dbfilename", "dump.rdb")),
+        data_flags=(("--dir", "/data"), ("--appendonly", "no"), ("--dbfilename", "dump.rdb")),
     ),
     Software("Memcached", (11211,), ("memcached",)),
     Software(
@@ -111,6 +112,7 @@ SNAPSHOT_FILES = ("dump.rdb", "temp-*.rdb")
 POSTGRES_FOLDER, OLD_POSTGRES_FOLDER = "/var/lib/postgresql", "/var/lib/postgresql/data"
 """Where the image `postgres` expects its volume from version 18 on, and before."""
 _OFFICIAL_POSTGRES = re.compile(r"(docker\.io/|(.+/)?library/)?postgres(:(?P<tag>[^@]+))?(?P<digest>@.+)?")
+_CLIENTS = re.compile(r"psql|pg_dump(all)?|pg_restore|(mysql|mariadb-|mongo)dump|mongorestore|(redis|valkey)-cli")
 _NEWEST_TAGS = ("latest", "alpine")
 _USUAL_DATA_FOLDERS = re.compile(r".*data[^/]*|/var/lib/.+|/bitnami.*|/prometheus")
 
@@ -139,21 +141,45 @@ def server_of(image: str, command: Sequence[str]) -> Software | None:
     if known is None or known not in STORES:
         return None
     has_only_flags = not command or command[0].startswith("-")
-    return known if has_only_flags or PurePosixPath(command[0]).name in known.servers else None
+    return known if has_only_flags or _program_of(command) in known.servers else None
 
 
-def image_of_server(command: Sequence[str]) -> str:
-    """Return the name of the public image whose server the command starts; empty for another program."""
-    program = PurePosixPath(command[0]).name if command else ""
-    return next((software.images[0] for software in STORES if program in software.servers), "")
+def public_image(image: str, command: Sequence[str], targets: Collection[str] = ()) -> str:
+    """Return the public image whose server a container runs, by its image, its command or its writable mounts.
+
+    For another program, return `image`; for a database's own client, an empty string.
+    """
+    if command and _CLIENTS.fullmatch(PurePosixPath(command[0]).name):
+        return ""
+    if software_of(image) is not None:
+        return image
+    for software in STORES:
+        has_directory = software.folders and any(re.fullmatch(software.folders, target) for target in targets)
+        if _program_of(command) in software.servers or (has_directory and not command):
+            return software.images[0]
+    return image
 
 
 def data_flags_of(image: str, command: Sequence[str]) -> dict[str, str]:
     """Return the values of the server's `data_flags`, given as `--flag value` or `--flag=value`, or their defaults."""
-    server = server_of(image, command)
+    server = server_of(public_image(image, command), command)
     values = dict(server.data_flags if server is not None else ())
-    words = [part for word in command for part in word.split("=", 1)]
-    return values | {flag: value.rstrip("/") for flag, value in pairwise(words) if flag in values}
+    words = [part for word in _last_command(command) for part in word.split("=", 1)]
+    return values | {flag: value for flag, value in pairwise(words) if flag in values}
+
+
+def _program_of(command: Sequence[str]) -> str:
+    words = _last_command(command)
+    return PurePosixPath(words[0]).name if words else ""
+
+
+def _last_command(command: Sequence[str]) -> Sequence[str]:
+    """Return `command`, or for a shell's script the words of the last command in it, without quotes."""
+    if len(command) < 3 or not command[0].endswith("sh") or not command[-2].endswith("c"):
+        return command
+    script = command[-1].replace("\\\n", " ").strip("; \n")
+    words = [word.strip("\"'") for word in re.split(r"[;\n]|&&", script)[-1].split()]
+    return words[1:] if words[:1] == ["exec"] else words
 
 
 def is_official_postgres(image: str) -> bool:

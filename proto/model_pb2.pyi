@@ -4791,6 +4791,26 @@ class Volume(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class DataSettingsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     META_FIELD_NUMBER: _builtins.int
     SPEC_FIELD_NUMBER: _builtins.int
@@ -4820,7 +4840,7 @@ class Volume(_message.Message):
     TASK_HOSTNAME_FIELD_NUMBER: _builtins.int
     DEFAULT_BACKUP_FIELD_NUMBER: _builtins.int
     REPLACED_AT_FIELD_NUMBER: _builtins.int
-    DATABASE_DIRECTORY_FIELD_NUMBER: _builtins.int
+    DATA_SETTINGS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     node_id: _builtins.str
     hostname: _builtins.str
@@ -4839,7 +4859,6 @@ class Volume(_message.Message):
     task_hostname: _builtins.str
     default_backup: _builtins.str
     replaced_at: _builtins.int
-    database_directory: _builtins.str
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -4862,6 +4881,8 @@ class Volume(_message.Message):
     def backup_check(self) -> Global___BackupCheck: ...
     @_builtins.property
     def cluster_restores(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
+    @_builtins.property
+    def data_settings(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     def __init__(
         self,
         *,
@@ -4894,11 +4915,11 @@ class Volume(_message.Message):
         task_hostname: _builtins.str = ...,
         default_backup: _builtins.str = ...,
         replaced_at: _builtins.int = ...,
-        database_directory: _builtins.str = ...,
+        data_settings: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_check", b"backup_check", "left", b"left", "meta", b"meta", "spec", b"spec", "standby", b"standby", "transfer", b"transfer"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_restore", b"awaits_restore", "backup", b"backup", "backup_check", b"backup_check", "cluster_restores", b"cluster_restores", "database_directory", b"database_directory", "default_backup", b"default_backup", "first_generation", b"first_generation", "generation", b"generation", "has_data", b"has_data", "hostname", b"hostname", "id", b"id", "is_installed", b"is_installed", "left", b"left", "meta", b"meta", "mount_labels", b"mount_labels", "moved_from", b"moved_from", "node_id", b"node_id", "origin", b"origin", "removal_error", b"removal_error", "removals", b"removals", "removed", b"removed", "replaced_at", b"replaced_at", "restored_at", b"restored_at", "service_name", b"service_name", "slot", b"slot", "snapshots", b"snapshots", "spec", b"spec", "standby", b"standby", "task_hostname", b"task_hostname", "transfer", b"transfer"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_restore", b"awaits_restore", "backup", b"backup", "backup_check", b"backup_check", "cluster_restores", b"cluster_restores", "data_settings", b"data_settings", "default_backup", b"default_backup", "first_generation", b"first_generation", "generation", b"generation", "has_data", b"has_data", "hostname", b"hostname", "id", b"id", "is_installed", b"is_installed", "left", b"left", "meta", b"meta", "mount_labels", b"mount_labels", "moved_from", b"moved_from", "node_id", b"node_id", "origin", b"origin", "removal_error", b"removal_error", "removals", b"removals", "removed", b"removed", "replaced_at", b"replaced_at", "restored_at", b"restored_at", "service_name", b"service_name", "slot", b"slot", "snapshots", b"snapshots", "spec", b"spec", "standby", b"standby", "task_hostname", b"task_hostname", "transfer", b"transfer"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

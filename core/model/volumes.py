@@ -177,8 +177,8 @@ class Volume:
     """The cluster's backup plan, if it covers the volume. A label takes precedence."""
     replaced_at: int = 0
     """When the volume last got other data than by a user's restore: by an adoption, an empty start or a recovery."""
-    database_directory: str = ""
-    """The data directory of the last PostgreSQL server, relative to the volume. It outlives the server's service."""
+    data_settings: frozendict[str, str] = frozendict()
+    """How the service `service_name` has last found its data here; see `manager.rules.data_settings`."""
 
     @property
     def labels(self) -> Mapping[str, str]:

@@ -61,6 +61,7 @@ class Proposal:
     """Whether `specs` come with a release that has a plan, so that tasks stop only for a successor."""
     shares_data: bool = False
     """Whether the user has given --share-data, or rolls back to earlier specs."""
+    is_rollback: bool = False
     left_data: Sequence[str] = ()
     """The volumes that the user has named with --leave-data."""
     volume_commands: Sequence[VolumeCommand] = ()

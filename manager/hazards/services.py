@@ -1,27 +1,19 @@
-"""Rules for changes that hide the data of a service, or stop its tasks."""
+"""Rules for changes that stop or move the tasks of a service with data."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from itertools import product
 
-from core.docker.images import PROJECT_PATH
-from core.known_software import software_of
-from core.model import ContainerSpec, Mount, MountType, Node, Service, ServiceMode, Task, TaskState, Volume
+from core.model import Node, Service, ServiceMode, Task, TaskState
 from core.settings.hazards import HazardCode
 from core.settings.paths import SHARED
 from core.settings.routes import is_router
-from core.settings.socket_mounts import normal_path
 from core.settings.stops import StopReason
-from core.settings.unnamed_volumes import is_unnamed
 from core.settings.volumes import PLACEMENT, Policy
 from core.words import shortened
-from manager.hazards.proposal import Hazard, Proposal, for_services, listed, promotions, service_changes, services_named
-from manager.hazards.writers import is_same_program
-from manager.rules.bindings import has_order_start_first, present, size_of, users_of
+from manager.hazards.proposal import Hazard, Proposal, for_services, listed, service_changes, services_named
+from manager.rules.bindings import has_order_start_first, size_of, users_of
 from manager.rules.conditions import RUNS, condition_of
-from manager.rules.data import DataMount, abandoned_volumes, data_mounts, node_with_cache, unbound_data, written_data
-from manager.rules.databases import holds_database, is_database
-from manager.rules.mounts import mount_targets, mounted_by
+from manager.rules.data import DataMount, data_mounts, node_with_cache, unbound_data, written_data
 from manager.rules.nodes import hostname_of
 from manager.rules.sidecars import is_sidecar, main_of, members_of
 from manager.rules.tasks import may_have, replaces_tasks, satisfies
@@ -33,7 +25,6 @@ from manager.storage.volumes import problems
 
 _LONGEST_LIST = 200
 """In bytes."""
-LEAVE_DATA = "To continue without that data, which is not deleted, add `--leave-data {}`"
 
 
 def mount_settings(view: View, proposal: Proposal) -> Iterator[Hazard]:
@@ -42,167 +33,6 @@ def mount_settings(view: View, proposal: Proposal) -> Iterator[Hazard]:
         has_same_mounts = old is not None and data_mounts(view, old) == data_mounts(view, new)
         if old is None or not has_same_mounts or size_of(view, new) > size_of(view, old):
             yield from (Hazard(HazardCode.SETTINGS, text) for text in problems.of_spec(view, new.spec))
-
-
-def hidden_data(view: View, proposal: Proposal) -> Iterator[Hazard]:
-    """Yield a hazard for each mount whose data the service no longer finds at the same path."""
-    for old, new in service_changes(view, proposal):
-        yield from _changed_mounts(view, proposal, old, new) if old else _abandoned_volumes(view, proposal, new)
-    for old, new in promotions(view, proposal):  # the update has been accepted before
-        yield from (hazard._replace(refusal="") for hazard in _changed_mounts(view, proposal, old, new))
-
-
-def options_for_local_volumes(view: View, proposal: Proposal) -> Iterator[Hazard]:
-    """Refuse a new driver or driver_opts for a volume with data on its home's disk. Only other nodes would use them."""
-    for old, new in service_changes(view, proposal):
-        known = {mounted.name for mounted in mounted_by(old, 1) if mounted.options} if old else set()
-        for mounted in mounted_by(new, 1):
-            volume = view.named(Volume, mounted.name)
-            if volume is None or not volume.has_data or not mounted.options or mounted.name in known:
-                continue
-            if any(node.id == volume.node_id and not local.options for node, local in present(view, mounted.name)):
-                yield Hazard(
-                    HazardCode.SPLIT,
-                    f"volume {mounted.name} keeps its data on the disk of {volume.hostname}, whatever its driver and "
-                    f"driver_opts say, so {new.spec.name} would find other data on other nodes",
-                    "Remove them, or give the volume a new name",
-                )
-
-
-def renamed_with_volumes(view: View, proposal: Proposal) -> Iterator[Hazard]:
-    """Yield a hazard if a new service has an empty volume at the path at which a removed one has its data."""
-    changes = list(service_changes(view, proposal))
-    mounted = {mount.name for _, new in changes for mount in data_mounts(view, new)}.union(proposal.left_data)
-    added = [new for old, new in changes if old is None]
-    for removed in services_named(view, proposal.removed):
-        left = [mount for mount in written_data(view, removed) if mount.name not in mounted]
-        for mount, new in product(left, added):
-            if advice := _rename_advice(mount, data_mounts(view, new)):
-                cause = f"{new.spec.name} does not get {mount} of the removed service {removed.spec.name}"
-                yield Hazard(HazardCode.HIDDEN, cause + advice, _refusal(mount.name, new, mount.target))
-
-
-def _refusal(volume: str, service: Service, target: str) -> str:
-    """Return the refusal of an empty volume at `target`. The client checks the volumes of a project's folders."""
-    mounts = (mount for mount in service.spec.task.container.mounts if normal_path(mount.target) == target)
-    if any(mount.volume is not None and PROJECT_PATH in mount.volume.labels for mount in mounts):
-        return ""
-    return LEAVE_DATA.format(volume)
-
-
-def _changed_mounts(view: View, proposal: Proposal, old: Service, new: Service) -> Iterator[Hazard]:
-    new_mounts = data_mounts(view, new)
-    added_targets = sorted(mount_targets(new.spec.task.container) - mount_targets(old.spec.task.container))
-    for mount in data_mounts(view, old):
-        if not mount.hosts or mount.is_cache or mount.name in proposal.left_data or is_unnamed(mount.name):
-            continue
-        kept = [item for item in new_mounts if item.name == mount.name]
-        starts_empty = _loses_database(view, new, mount, kept)
-        if kept:
-            texts = _changes_of_kept(new.spec.name, mount, kept, added_targets)
-            refusal = LEAVE_DATA.format(mount.name) if starts_empty or _moves_alone(old, new, mount, kept) else ""
-            yield from (Hazard(HazardCode.HIDDEN, text, refusal) for text in texts)
-            continue
-        place = _hosts(mount) if mount.is_local else "the storage behind it"
-        advice = _rename_advice(mount, new_mounts)
-        refusal = ""
-        if starts_empty:
-            refusal = _refusal(mount.name, old, mount.target)
-        elif advice and mount.writes:
-            refusal = _refusal(mount.name, old, mount.target) or _refusal(mount.name, new, mount.target)
-        yield Hazard(HazardCode.HIDDEN, _no_longer_mounted(str(mount), new.spec.name, place) + advice, refusal)
-
-
-def _moves_alone(old: Service, new: Service, mount: DataMount, kept: Sequence[DataMount]) -> bool:
-    """Return whether a writable mount leaves its path, although nothing tells the program of another one."""
-    before, after = old.spec.task.container, new.spec.task.container
-    has_same_settings = (before.env, before.dir) == (after.env, after.dir)
-    has_moved = mount.writes and all(item.target != mount.target for item in kept)
-    return has_moved and has_same_settings and is_same_program(old.spec, new.spec)
-
-
-def _loses_database(view: View, new: Service, old: DataMount, kept: Sequence[DataMount]) -> bool:
-    """Return whether a database would find no database at its data directory. `kept` are the volume's new mounts."""
-    container = new.spec.task.container
-    if not (old.is_volume and old.writes):
-        return False
-    successors = (item for item in container.mounts if normal_path(item.target) == old.target)
-    if any(_may_have_database(view, item, container) for item in successors):
-        return False
-    return holds_database(container, old.target) and not any(holds_database(container, item.target) for item in kept)
-
-
-def _may_have_database(view: View, mount: Mount, server: ContainerSpec) -> bool:
-    """Return False for a tmpfs, and for a volume that only other programs use, as after a swap of two names."""
-    users = users_of(view, mount.source) if mount.type is MountType.VOLUME else ()
-    if users:
-        return any(_is_same_database(service.spec.task.container, server) for service in users)
-    return mount.type is not MountType.TMPFS
-
-
-def _is_same_database(one: ContainerSpec, other: ContainerSpec) -> bool:
-    """Return False if `one` is no database, or if the images are known to be different ones."""
-    programs = {software_of(one.image), software_of(other.image)} - {None}
-    return is_database(one) and len(programs) <= 1
-
-
-def _changes_of_kept(
-    name: str, mount: DataMount, kept: Sequence[DataMount], added_targets: Sequence[str]
-) -> Iterator[str]:
-    """Describe what the service `name` no longer finds in a volume or folder that it still mounts."""
-    in_place = next((item for item in kept if item.target == mount.target), None)
-    if in_place is None:
-        yield (
-            f"{name} gets {mount} at {kept[0].target} instead of {mount.target}. If it still uses {mount.target}, "
-            "it starts without its data, and what it writes there is not in this mount"
-        )
-    elif in_place.subpath != mount.subpath:
-        yield f"{name} gets another subpath of {mount} at {mount.target}, and no longer finds its data there"
-    else:
-        for target in added_targets:
-            if target.startswith(f"{mount.target}/"):
-                yield f"the new mount of {name} at {target} hides what {mount} has at this path"
-
-
-def _rename_advice(old: DataMount, new_mounts: Sequence[DataMount]) -> str:
-    """Return further sentences if a mount without known data takes the place of `old`.
-
-    Another folder may be the same one after a move, so the client checks it.
-    """
-    new = next((mount for mount in new_mounts if mount.target == old.target), None)
-    if new is None or is_unnamed(old.name) or new.hosts or not new.is_local or not (old.is_volume or new.is_volume):
-        return ""
-    if not (old.is_volume and new.is_volume):
-        return f". The service starts with {new}, which may be empty. Mount {old} again, or first copy the data"
-    text = f". The service starts with the empty {new}. To keep the data, mount the old volume"
-    if old.is_per_slot:  # with the first slot's name, all replicas would share one volume
-        return f"{text}: in a compose file, keep its `name:`"
-    return f"{text}: in a compose file, give the volume `name: {old.name}`"
-
-
-def _abandoned_volumes(view: View, proposal: Proposal, service: Service) -> Iterator[Hazard]:
-    """Yield the volumes of a removed service that a new one of the same name does not mount.
-
-    Refuse only a deployment, because a single service with a common name may be unrelated to the removed one.
-    """
-    mounts = data_mounts(view, service)
-    former = [volume for volume in abandoned_volumes(view, service) if not is_unnamed(volume.spec.name)]
-    if not mounts or {mount.name for mount in mounts} & {volume.spec.name for volume in former}:
-        return
-    empty = next((mount for mount in mounts if mount.writes and _is_empty_volume(mount)), None)
-    for volume in (volume for volume in former if volume.spec.name not in proposal.left_data):
-        name = volume.spec.name
-        refusal = _refusal(name, service, empty.target) if empty and proposal.deployment else ""
-        message = _no_longer_mounted(f"volume {name}", service.spec.name, volume.hostname)
-        yield Hazard(HazardCode.HIDDEN, message, refusal)
-
-
-def _is_empty_volume(mount: DataMount) -> bool:
-    return mount.is_volume and mount.is_local and not mount.hosts
-
-
-def _no_longer_mounted(data: str, service: str, hosts: str) -> str:
-    return f"{data} is no longer mounted by {service}; its data stays on {hosts}"
 
 
 def fewer_replicas(view: View, proposal: Proposal) -> Iterator[Hazard]:

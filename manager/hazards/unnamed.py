@@ -10,8 +10,9 @@ from core.settings.hazards import HazardCode, on_unnamed_volume
 from core.settings.service import settings_of
 from core.settings.unnamed_volumes import is_unnamed
 from core.settings.volumes import Policy
+from manager.hazards.hidden import LEAVE_DATA
 from manager.hazards.proposal import Hazard, Proposal, promotions, service_changes, services_named
-from manager.hazards.services import LEAVE_DATA, restarted_services, running_tasks
+from manager.hazards.services import restarted_services, running_tasks
 from manager.hazards.writers import is_same_program
 from manager.rules.bindings import policy_of, size_of
 from manager.rules.mounts import is_at, is_covered, mount_targets, unnamed_volumes

@@ -14,7 +14,7 @@ from core.settings.sidecars import VOLUMES
 from core.settings.volumes import SHARING, Sharing, settings_of
 from manager.hazards.proposal import Hazard, Proposal, service_changes
 from manager.hazards.stacks import left_over
-from manager.rules.bindings import size_of, tasks_using, users_of
+from manager.rules.bindings import needs_several_nodes, size_of, tasks_using, users_of
 from manager.rules.data import DataMount, data_mounts, written_data
 from manager.rules.databases import holds_database
 from manager.rules.mounts import mounted_by
@@ -140,7 +140,12 @@ def is_same_program(one: ServiceSpec, other: ServiceSpec) -> bool:
     """Return whether both have the same image and command, or start the same database's server with any flags."""
     if _server(one) is not None and _server(one) == _server(other):
         return True
-    return _command(one) == _command(other) and not _image_names(one).isdisjoint(_image_names(other))
+    return _command(one) == _command(other) and has_same_image(one, other)
+
+
+def has_same_image(one: ServiceSpec, other: ServiceSpec) -> bool:
+    """Return whether both images have the same name, in any version."""
+    return not _image_names(one).isdisjoint(_image_names(other))
 
 
 def _server(spec: ServiceSpec) -> Software | None:
@@ -189,8 +194,30 @@ def more_replicas(view: View, proposal: Proposal) -> Iterator[Hazard]:
         if old is None or size_of(view, old) > 1:
             continue
         for mount in written_data(view, new):
-            if _needs_one_writer(mount) and not (mount.is_per_slot or mount in databases):
+            if not _needs_one_writer(mount) or mount.is_per_slot or mount in databases:
+                continue
+            if mount.is_volume and mount.is_local and needs_several_nodes(view, new):
+                yield _on_each_node(proposal, new, mount)
+            else:
                 yield _several_replicas(new, mount)
+
+
+def global_databases(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    """Refuse a new global service on a database that one node has."""
+    for old, new in service_changes(view, proposal):
+        for mount in written_data(view, new) if old is None and new.spec.mode is ServiceMode.GLOBAL else ():
+            if mount.has_home and holds_database(new.spec.task.container, mount.target):
+                yield _on_each_node(proposal, new, mount)
+
+
+def _on_each_node(proposal: Proposal, service: Service, mount: DataMount) -> Hazard:
+    is_refused = holds_database(service.spec.task.container, mount.target) and not proposal.shares_data
+    refusal = "To continue anyway, add --share-data" if is_refused else ""
+    message = (
+        f"the tasks of {service.spec.name} on other nodes than {mount.hosts[0]} get their own empty {mount}, so their "
+        "clients see other data"
+    )
+    return Hazard(HazardCode.SPLIT, message, refusal, service=service.spec.name)
 
 
 def canaries_on_folders(view: View, proposal: Proposal) -> Iterator[Hazard]:

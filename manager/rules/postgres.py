@@ -3,7 +3,6 @@
 import re
 from pathlib import PurePosixPath
 from posixpath import normpath
-from typing import NamedTuple
 
 from core.known_software import (
     OLD_POSTGRES_FOLDER,
@@ -13,37 +12,15 @@ from core.known_software import (
     server_of,
 )
 from core.model import ContainerSpec
-from core.settings.socket_mounts import normal_path
 from manager.rules.mounts import mount_targets
 
 _NEW_DIRECTORY = f"{POSTGRES_FOLDER}/VERSION/docker"
 _VERSIONED = re.compile(rf"{POSTGRES_FOLDER}/\d+/docker/?")
 
 
-class Place(NamedTuple):
-    target: str
-    """The target of the mount that has the data directory."""
-    source: str
-    inside: str
-    """The data directory, relative to the whole volume or folder."""
-
-
-def place_of(container: ContainerSpec) -> Place | None:
-    """Return where the container's server keeps its data; None without a server, or if no mount has a source for it."""
-    if not starts_server(container):
-        return None
-    directory = _directory_of(container)
-    innermost = max(filter(directory.is_relative_to, _volume_targets(container)), key=len, default="")
-    for mount in container.mounts:
-        if mount.source and normal_path(mount.target) == innermost:
-            subpath = mount.volume.subpath if mount.volume else ""
-            return Place(innermost, mount.source, str(subpath / directory.relative_to(innermost)))
-    return None
-
-
 def is_in_container(container: ContainerSpec) -> bool:
     """Return whether the server's data directory is in the container's own files."""
-    is_mounted = any(map(_directory_of(container).is_relative_to, _volume_targets(container)))
+    is_mounted = any(map(directory_of(container).is_relative_to, volume_targets(container)))
     return starts_server(container) and not is_mounted
 
 
@@ -59,11 +36,12 @@ def starts_server_on_old_folder(container: ContainerSpec) -> bool:
     return starts_server(container) and not _own_directory(container) and has_old_mount
 
 
-def _volume_targets(container: ContainerSpec) -> set[str]:
+def volume_targets(container: ContainerSpec) -> set[str]:
+    """Return the targets of the container's mounts, and that of the image's own volume."""
     return {*mount_targets(container), _image_volume(container)}
 
 
-def _directory_of(container: ContainerSpec) -> PurePosixPath:
+def directory_of(container: ContainerSpec) -> PurePosixPath:
     """Return the data directory. Those of the versions from 18 on count as one, since the image checks them itself."""
     is_old = _image_volume(container) == OLD_POSTGRES_FOLDER
     directory = _own_directory(container) or (OLD_POSTGRES_FOLDER if is_old else _NEW_DIRECTORY)

@@ -42,5 +42,5 @@ def release_proposal(changed: Sequence[api.ReleasedService]) -> api.Proposal:
     return {
         "Services": [item["Spec"] for item in changed if "Spec" in item],
         "Removed": [item["Name"] for item in changed if item["Action"] == Action.REMOVE],
-        "ShareData": True,
+        "Rollback": True,
     }

@@ -131,7 +131,7 @@ def with_other_data(volume: Volume, home: Node | None, now: int, *, has_data: bo
         changed,
         first_generation=changed.generation,
         replaced_at=now if volume.has_data or has_data else volume.replaced_at,
-        database_directory="",
+        data_settings=frozendict(),
         transfer=transfer,
         backup=VolumeRuns(place=volume.backup.place),
         standby=VolumeRuns(place=volume.standby.place),

@@ -17,9 +17,9 @@ from core.model import (
     VolumeClaim,
     VolumeJobKind,
 )
+from core.settings.socket_mounts import normal_path
 from core.settings.stops import StopReason
 from manager.orchestrator.moves import move_if_needed
-from manager.rules import postgres
 from manager.rules.bindings import (
     Binding,
     bindings_of,
@@ -33,6 +33,7 @@ from manager.rules.bindings import (
     users_of,
 )
 from manager.rules.data import reported_unnamed
+from manager.rules.data_settings import data_settings
 from manager.rules.mounts import volumes_of_slot
 from manager.rules.nodes import hostname_of, node_changed
 from manager.rules.releases import pending_backups, services_of
@@ -294,12 +295,20 @@ def _note_data(tx: Transaction, task: Task, claim: VolumeClaim) -> None:
     volume = tx.get(Volume, claim.volume_id)
     if volume is None or not homes.may_have_written(task):
         return
-    directory = volume.database_directory
-    place = postgres.place_of(task.spec.container) if is_live(task) or not directory else None
-    if place is not None and place.source == claim.name:
-        directory = place.inside
-    if (not volume.has_data or directory != volume.database_directory) and _is_current(tx, task, claim):
-        tx.update(replace(volume, has_data=True, database_directory=directory))
+    settings = _data_settings(task, volume)
+    if (not volume.has_data or settings != volume.data_settings) and _is_current(tx, task, claim):
+        tx.update(replace(volume, has_data=True, data_settings=settings))
+
+
+def _data_settings(task: Task, volume: Volume) -> frozendict[str, str]:
+    """Return the volume's `data_settings` after a report of the task. An ended task may have a successor."""
+    if task.service_name != volume.service_name or (volume.data_settings and not is_live(task)):
+        return volume.data_settings
+    for mount in task.spec.container.mounts:
+        if mount.source == volume.spec.name and not mount.read_only:
+            subpath = mount.volume.subpath if mount.volume else ""
+            return frozendict(data_settings(task.spec.container, normal_path(mount.target), subpath))
+    return volume.data_settings
 
 
 def _follows_home(volume: Volume, binding: Binding, task: Task) -> bool:

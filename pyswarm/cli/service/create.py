@@ -6,7 +6,6 @@ from collections.abc import Sequence
 
 import click
 
-from core.known_software import image_of_server
 from pyswarm.cli.output.printing import print_once
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import FlagValue, command
@@ -19,7 +18,7 @@ from pyswarm.cli.service.flags import apply_shared, share_data_option, shared_fl
 from pyswarm.cli.service.lists import by_key, create_lists, set_lists
 from pyswarm.cli.service.mode import MODES, new_mode
 from pyswarm.cli.service.networks import NETWORK, change_networks
-from pyswarm.cli.service.ports import close_database_ports, ports_to_publish
+from pyswarm.cli.service.ports import close_database_ports, ports_to_publish, public_image_of
 from pyswarm.cli.service.routes import ROUTE, change_routes
 from pyswarm.cli.service.secrets_configs import CONFIG, SECRET, add_references
 from pyswarm.cli.service.waiting import follow_change
@@ -89,9 +88,9 @@ def _random_name() -> str:
 @pass_waiting_client
 def create(client: Client, /, image: str, arguments: tuple[str, ...], **given: FlagValue) -> None:
     name = given["name"] or _random_name()
-    public_image = image_of_server(arguments) or image
-    given["publish"] = ports_to_publish(public_image, given["network"], given["publish"], present=())
-    close_database_ports(public_image, given["publish"])
+    known_image = public_image_of(image, arguments, given["mount"])
+    given["publish"] = ports_to_publish(known_image, given["network"], given["publish"], present=())
+    close_database_ports(known_image, given["publish"])
     spec = service_spec(name, image, arguments, given)
     if main_of(spec):
         _follow_main(client, spec, given)

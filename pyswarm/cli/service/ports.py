@@ -6,12 +6,16 @@ import click
 
 from core.database_ports import is_closed_database, open_port_refusal
 from core.host_addresses import ANY_IPV4, LOOPBACK, is_loopback, is_wildcard
-from core.known_software import is_database_port
+from core.known_software import is_database_port, public_image
 from pyswarm.cli.output.printing import print_text
 from pyswarm.common import api
 
 type PortFlags = Sequence[Sequence[api.Port]]
 """The ports of each flag."""
+
+
+def public_image_of(image: str, command: Sequence[str], mounts: Sequence[api.Mount]) -> str:
+    return public_image(image, command, [mount["Target"] for mount in mounts if not mount.get("ReadOnly")])
 
 
 def close_database_ports(image: str, flags: PortFlags, present: Sequence[api.Port] = ()) -> None:

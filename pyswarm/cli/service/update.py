@@ -14,7 +14,7 @@ from pyswarm.cli.service.families import check_scalable, removal_flags
 from pyswarm.cli.service.flags import leave_data_option, share_data_option, shared_flags
 from pyswarm.cli.service.lists import add_and_remove, update_lists
 from pyswarm.cli.service.networks import NETWORK, change_networks
-from pyswarm.cli.service.ports import close_database_ports, ports_to_publish
+from pyswarm.cli.service.ports import close_database_ports, ports_to_publish, public_image_of
 from pyswarm.cli.service.routes import ROUTE, ROUTE_KEY
 from pyswarm.cli.service.secrets_configs import CONFIG, SECRET, add_references
 from pyswarm.cli.service.waiting import follow_change
@@ -68,7 +68,9 @@ def update(client: Client, /, service: str, **given: FlagValue) -> None:
     warnings = list(unmatched_removals(current["Spec"], given))
     template = current["Spec"]["TaskTemplate"]
     present_ports = (current["Spec"].get("EndpointSpec") or {}).get("Ports") or ()
-    image = given["image"] or template["ContainerSpec"]["Image"]
+    container = template["ContainerSpec"]
+    command = [*(container.get("Command") or ()), *(container.get("Args") or ())]
+    image = public_image_of(given["image"] or container["Image"], command, container.get("Mounts") or ())
     given["publish_add"] = ports_to_publish(image, given["network_add"], given["publish_add"], present_ports)
     close_database_ports(image, given["publish_add"], present_ports)
     change_spec(current["Spec"], given)

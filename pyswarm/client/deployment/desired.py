@@ -19,7 +19,7 @@ from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import is_external, object_name, service_name
 from pyswarm.client.compose.networks import is_on_host_network, network_bodies
 from pyswarm.client.compose.objects import file_bodies
-from pyswarm.client.compose.ports import host_address, is_private_by_default, public_image
+from pyswarm.client.compose.ports import host_address, is_private_by_default, public_image_of
 from pyswarm.client.compose.repeats import once_each
 from pyswarm.client.compose.routes import KEY as ROUTES_KEY
 from pyswarm.client.compose.routes import mistaken_route_keys
@@ -359,7 +359,7 @@ def _check_move_to_host_network(service: Section, current: api.ServiceSpec) -> N
 def _check_opened(service: Section, published: Sequence[tuple[int, str]]) -> None:
     """Raise StackError for a closed database on the nodes' own network. `published` are its present ports."""
     is_opened = any(port.host_address("host_ip") for port in service.sections("ports"))  # only wildcards are valid
-    if is_closed_database(public_image(service), published) and not is_opened:
+    if is_closed_database(public_image_of(service), published) and not is_opened:
         key = "network_mode" if "network_mode" in service else "networks"
         advice = f"remove this key, or write {ANY_IPV4}:PORT:PORT under `ports` to open it"
         service.fail(key, f"the network `host` would open this database or cache to other hosts: {advice}")

@@ -37,7 +37,8 @@ def check_update(
     """Report what `send_update` with the same arguments would do to data. A rollback may share data."""
     spec = current.get("PreviousSpec") if rollback else current["Spec"]
     if spec:
-        proposal: api.Proposal = {"Services": [spec], "ShareData": share_data or rollback, "LeftData": left_data}
+        proposal: api.Proposal = {"Services": [spec], "ShareData": share_data, "LeftData": left_data}
+        proposal["Rollback"] = rollback
         check_change(client, proposal, reporter.warn_once)
 
 

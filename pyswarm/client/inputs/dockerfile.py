@@ -8,6 +8,7 @@ _CONTINUATION = re.compile(r"\\[ \t]*\r?\n")
 _ARG = re.compile(r"""^[ \t]*ARG[ \t]+(\w+)=["']?([^\s"']*)""", re.IGNORECASE | re.MULTILINE)
 _FROM = re.compile(r"^[ \t]*FROM[ \t]+(?:--\S+[ \t]+)*(\S+)(?:[ \t]+AS[ \t]+(\S+))?", re.IGNORECASE | re.MULTILINE)
 _FROM_FLAG = re.compile(r"^[ \t]*(?:COPY|RUN)[ \t].*?[-,=]from=([^\s,]+)", re.IGNORECASE | re.MULTILINE)
+_COMMAND = re.compile(r"^[ \t]*(?:CMD|ENTRYPOINT)[ \t](.*)", re.IGNORECASE | re.MULTILINE)
 _VARIABLE = re.compile(r"\$(?:\{(\w+)(?::?-([^}]*))?\}|(\w+))")
 
 
@@ -39,6 +40,12 @@ def last_base_image(dockerfile: str, args: Mapping[str, str]) -> str:
     for name, (_, stage) in zip(names, starts, strict=True):
         image = images[stage.lower()] = images.get(name.lower(), name)
     return image
+
+
+def last_command(dockerfile: str) -> list[str]:
+    """Return the words of the last `CMD` or `ENTRYPOINT`, in either form."""
+    commands = _COMMAND.findall(_CONTINUATION.sub(" ", dockerfile))
+    return re.findall(r'[^][",\s]+', commands[-1]) if commands else []
 
 
 def _expanded(names: Sequence[str], text: str, args: Mapping[str, str]) -> list[str]:

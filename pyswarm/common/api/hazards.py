@@ -58,6 +58,7 @@ class Proposal(ProposedChanges, total=False):
     Planned: bool
     StartFirst: bool
     ShareData: bool
+    Rollback: bool
     LeftData: Sequence[str]
     NodeSpec: NodeSpec
     Force: bool

@@ -167,7 +167,7 @@ async def test_database_is_refused_without_the_volume_of_its_data_directory(stac
     await agents.follow_orders()
     mistaken = DATABASE.replace("postgres:16", "own/build").replace('["data:/var/lib/postgresql/data"]', mounts)
     refused = await stack("deploy", mistaken)
-    assert (refused.exit, LEAVE_DATA in refused.stderr) == (1, True)
+    assert (refused.exit, "add `--leave-data shop_data`" in refused.stderr) == (1, True)
     assert (await stack("deploy", mistaken, "--leave-data=shop_data")).exit == 0
 
 

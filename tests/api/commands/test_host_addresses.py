@@ -233,7 +233,10 @@ async def test_closed_database_moves_to_the_hosts_network_only_if_the_file_opens
         ({"build": "."}, "FROM postgres:17", True),
         ({"build": {"context": ".", "args": {"BASE": "redis"}}}, "FROM $BASE AS base\nFROM base", True),
         ({"build": "."}, "FROM postgres AS tools\nFROM python\nCOPY --from=tools /bin/psql /bin", False),
-        ({"image": "own", "command": "redis-server --port 7000"}, "", True),
+        ({"build": "."}, 'FROM debian\nCMD ["redis-server", "--port", "7000"]', True),
+        ({"image": "own", "command": "sh -c 'exec redis-server --port 7000'"}, "", True),
+        ({"image": "own", "volumes": ["/var/lib/postgresql/data"]}, "", True),
+        ({"image": "postgres", "command": "pg_dump -h localhost"}, "", False),
     ],
 )
 @pytest.mark.usefixtures("cluster")
@@ -259,7 +262,15 @@ async def test_port_of_a_main_service_opens_no_database_in_its_sidecar(pyswarm: 
     cache = {"image": "redis", "network_mode": "service:web", "command": "redis-server --port 6381"}
     text = json.dumps({"services": {"web": {"image": "web", "ports": [port]}, "cache": cache}})
     result = await pyswarm.run(*DEPLOY, stdin=text)
-    assert (result.exit, "write 127.0.0.1:6381:6381 to close it" in result.stderr) == (exit_code, bool(exit_code))
+    assert (result.exit, "give it the address 127.0.0.1" in result.stderr) == (exit_code, bool(exit_code))
+
+
+@pytest.mark.usefixtures("cluster")
+async def test_main_service_takes_no_database_to_the_hosts_network(pyswarm: PyswarmCli):
+    cache = {"image": "redis", "network_mode": "service:web"}
+    text = json.dumps({"services": {"web": {"image": "web", "network_mode": "host"}, "cache": cache}})
+    refused = await pyswarm.run(*DEPLOY, stdin=text)
+    assert (refused.exit, "would open the database or cache in this service's sidecar" in refused.stderr) == (1, True)
 
 
 async def test_commands_move_a_database_to_the_hosts_network_only_if_they_open_its_port(

@@ -7,9 +7,9 @@ from aiohttp import web
 from core.errors import NotFound
 from core.model import LocalState, Node, Volume, VolumeAction, VolumeCommand, VolumeSpec
 from manager.control.filters import filter_volumes
+from manager.hazards.hidden import changed_mounts, changed_settings
 from manager.hazards.nodes import of_drain
 from manager.hazards.proposal import Proposal
-from manager.hazards.services import hidden_data
 from manager.rules import bindings
 from manager.rules.nodes import hostname_of
 from manager.rules.tasks import is_live
@@ -127,7 +127,8 @@ async def of_spec(request: web.Request) -> web.Response:
     cluster, spec = control(request), read_service_spec(await read_body(request))
     validate_service_spec(spec)
     view, _ = await cluster.read_state()
-    hidden = hidden_data(view, Proposal(specs={spec.name: spec}))
+    proposal = Proposal(specs={spec.name: spec})
+    hidden = [*changed_mounts(view, proposal), *changed_settings(view, proposal)]
     plan = [*problems.plan_of(view, spec), *(hazard.message for hazard in hidden)]
     return json_response(api.VolumeNotes(Plan=plan, Warnings=problems.of_spec(view, spec)))
 

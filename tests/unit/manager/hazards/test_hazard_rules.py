@@ -1,5 +1,6 @@
 """The rules, for other shapes than those in the tests of the commands."""
 
+import shlex
 from dataclasses import replace
 
 import pytest
@@ -158,16 +159,19 @@ def test_postgres_must_find_its_data_in_the_volume_again(cluster, old, new, is_r
     [
         ("redis:8", "redis-server", "redis-server --appendonly yes", "refused"),
         ("redis:8", "--appendonly yes", "--appendonly yes --dir /tmp", "refused"),
+        ("own", "redis-server", "sh -c 'id; exec redis-server --appendonly \"yes\"'", "refused"),
         ("redis:8", "", "--appendonly no --dir /data/ --maxmemory 1g", "silent"),
         ("redis:8", "--appendonly yes", "redis-check-aof", "silent"),
         ("own", "", "--dir /tmp", "silent"),
     ],
 )
 def test_flags_that_choose_other_data_files_are_refused(cluster, image, before, after, expected):
-    old, new = (service("db", mount(), image=image, args=tuple(text.split())) for text in (before, after))
+    old, new = (service("db", mount(), image=image, args=tuple(shlex.split(text))) for text in (before, after))
     cluster.deploy(old)
     assert outcome(judge(cluster, "hidden", new)) == expected
     assert not judge(cluster, "hidden", new, left_data=["data"])
+    cluster.write(lambda tx: remove_service(tx, "db"))
+    assert outcome(judge(cluster, "hidden", new)) == expected, "after its removal"
 
 
 @pytest.mark.parametrize(
@@ -175,13 +179,43 @@ def test_flags_that_choose_other_data_files_are_refused(cluster, image, before, 
     [
         (service("db", FOLDER), "refused"),
         (service("db", replace(mount(), target="/dta")), "refused"),
-        (service("db", replace(mount(), target="/files"), env=("FOLDER=/files",)), "warned"),
+        (service("db", replace(mount(), target="/files"), env=("VERSION=2",)), "refused"),
+        (service("db", replace(mount(), target="/files"), image="other"), "warned"),
+        (service("db", replace(NFS, source="other")), "refused"),
+        (service("db", Mount(MountType.TMPFS, "", "/data")), "refused"),
     ],
 )
 def test_program_must_find_its_volume_at_the_same_path(cluster, new, expected):
     cluster.deploy(service("db", mount()))
     assert outcome(judge(cluster, "hidden", new)) == expected
     assert not judge(cluster, "hidden", new, left_data=["data"])
+
+
+@pytest.mark.parametrize("new", [service("db", FOLDER), service("db", replace(mount(), target="/dta"))])
+def test_removed_stack_must_find_its_volume_at_the_same_path(cluster, new):
+    cluster.deploy(service("db", mount()))
+    cluster.write(lambda tx: remove_service(tx, "db"))
+    assert outcome(judge(cluster, "hidden", new, deployment=Deployment("shop"))) == "refused"
+
+
+def test_only_a_rollback_may_drop_a_volume(cluster):
+    cluster.deploy(service("db", mount()))
+    dropped = service("db", Mount(MountType.TMPFS, "", "/tmp"))
+    assert outcome(judge(cluster, "hidden", dropped)) == "refused"
+    assert outcome(judge(cluster, "hidden", dropped, is_rollback=True)) == "warned"
+
+
+def test_mount_and_data_directory_may_move_together(cluster):
+    cluster.deploy(service("db", mount(), image="redis"))
+    moved = service("db", replace(mount(), target="/redis"), image="redis", args=("--dir", "/redis"))
+    assert not judge(cluster, "hidden", moved)
+
+
+def test_database_on_one_node_does_not_become_global(cluster):
+    spec = postgres("17", "/data")
+    cluster.deploy(spec)
+    cluster.write(lambda tx: remove_service(tx, "db"))
+    assert outcome(judge(cluster, "split", replace(spec, mode=ServiceMode.GLOBAL))) == "refused"
 
 
 def test_two_kinds_of_databases_cannot_swap_their_volumes(cluster):
@@ -283,7 +317,7 @@ def test_folder_with_a_home_counts_like_a_volume(cluster):
     ("mounts", "text"),
     [
         ([FOLDER], "volume data is no longer mounted by db"),
-        ([SUBPATH], "another subpath"),
+        ([SUBPATH], "change of the subpath"),
         ([mount(), replace(mount("log"), target="/data/wal")], "at /data/wal hides"),
     ],
 )
@@ -421,12 +455,12 @@ def test_equal_services_may_share_logs_and_caches(cluster, target, expected):
     assert outcome(judge(cluster, "second-writer", *twins)) == expected
 
 
-@pytest.mark.parametrize(("source", "expected"), [(mount(), "warned"), (NFS, "refused")])
-def test_one_replica_per_node_separates_only_local_databases(cluster, source, expected):
+@pytest.mark.parametrize(("source", "code"), [(mount(), "split"), (NFS, "second-writer")])
+def test_one_replica_per_node_separates_only_local_databases(cluster, source, code):
     spec = service("db", replace(source, target="/data/db"))
     cluster.deploy(spec)
     apart = replace(spec, replicas=2, task=replace(spec.task, placement=Placement(max_replicas=1)))
-    assert outcome(judge(cluster, "second-writer", apart)) == expected
+    assert outcome(judge(cluster, code, apart)) == "refused"
 
 
 @pytest.mark.parametrize(("replicas", "expected"), [(2, "silent"), (3, "silent"), (4, "refused")])

@@ -65,7 +65,8 @@ PURE_MODULES = {
     " unsupported yaml_events",
     "pyswarm/client/deployment": "existing_networks options outages port_order prerequisites reporter",
     "pyswarm/client/hosts": "facts",
-    "pyswarm/client/images": "dockerfile dockerignore",
+    "pyswarm/client/images": "dockerignore",
+    "pyswarm/client/inputs": "dockerfile",
     "pyswarm/client/migration": "copies handover leftovers mounts nodes notes pins places remnants specs startup"
     " state status steps tasks",
     "pyswarm/client/progress": "*",

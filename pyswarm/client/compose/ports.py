@@ -9,8 +9,8 @@ from core.known_software import is_database_port, public_image, software_of
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.networks import host_binding, is_on_host_network
 from pyswarm.client.compose.section import Section
-from pyswarm.client.inputs.dockerfile import dockerfile_of, last_base_image, last_command
-from pyswarm.client.inputs.files import read_text
+from pyswarm.client.inputs.dockerfile import last_base_image, last_command
+from pyswarm.client.inputs.files import dockerfile_of, read_text
 
 
 def host_address(port: Section, service: Section, stack: Stack) -> str:

@@ -18,7 +18,7 @@ from pyswarm.client.deployment.stack_images import image_of
 from pyswarm.client.errors import ApiError
 from pyswarm.client.formatting import tagged_image_name
 from pyswarm.client.images.upload import IMAGES
-from pyswarm.client.inputs.dockerfile import dockerfile_of
+from pyswarm.client.inputs.files import dockerfile_of
 from pyswarm.client.registry_auth import auth_headers
 from pyswarm.common import api
 

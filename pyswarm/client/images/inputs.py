@@ -11,7 +11,7 @@ from core.text import decode
 from pyswarm.client.compose.builds import Build
 from pyswarm.client.images.context import UMASKS, Context
 from pyswarm.client.images.dockerignore import Ignored
-from pyswarm.client.inputs.dockerfile import dockerfile_of
+from pyswarm.client.inputs.files import dockerfile_of
 from pyswarm.common.builds.recipe import MAIN, Recipe, Sources
 
 _MAX_FILE = 256 << 10

@@ -1,8 +1,7 @@
-"""Finds a build's Dockerfile, and the images that it builds on."""
+"""Finds the images that a Dockerfile builds on, and its command."""
 
 import re
 from collections.abc import Mapping, Sequence
-from pathlib import Path
 
 _CONTINUATION = re.compile(r"\\[ \t]*\r?\n")
 _ARG = re.compile(r"""^[ \t]*ARG[ \t]+(\w+)=["']?([^\s"']*)""", re.IGNORECASE | re.MULTILINE)
@@ -10,15 +9,6 @@ _FROM = re.compile(r"^[ \t]*FROM[ \t]+(?:--\S+[ \t]+)*(\S+)(?:[ \t]+AS[ \t]+(\S+
 _FROM_FLAG = re.compile(r"^[ \t]*(?:COPY|RUN)[ \t].*?[-,=]from=([^\s,]+)", re.IGNORECASE | re.MULTILINE)
 _COMMAND = re.compile(r"^[ \t]*(?:CMD|ENTRYPOINT)[ \t](.*)", re.IGNORECASE | re.MULTILINE)
 _VARIABLE = re.compile(r"\$(?:\{(\w+)(?::?-([^}]*))?\}|(\w+))")
-
-
-def dockerfile_of(context: str, name: str) -> Path | None:
-    """Return None if the Dockerfile is inline, and so has no name, or is in a context that is no folder."""
-    if not name or not context.startswith("/"):
-        return None
-    path = Path(context, name)
-    lower = path.with_name("dockerfile")  # Docker also accepts this name
-    return lower if path.name == "Dockerfile" and not path.exists() and lower.is_file() else path
 
 
 def base_images(dockerfile: str, args: Mapping[str, str]) -> set[str]:

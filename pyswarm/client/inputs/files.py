@@ -27,6 +27,15 @@ def read_text(path: Path, what: str = "", max_size: int = _MAX_SIZE) -> str:
     return _decoded(data, named, max_size)
 
 
+def dockerfile_of(context: str, name: str) -> Path | None:
+    """Return None if the Dockerfile is inline, and so has no name, or is in a context that is no folder."""
+    if not name or not context.startswith("/"):
+        return None
+    path = Path(context, name)
+    lower = path.with_name("dockerfile")  # Docker also accepts this name
+    return lower if path.name == "Dockerfile" and not path.exists() and lower.is_file() else path
+
+
 def read_all(stream: BinaryIO, what: str, max_size: int = _MAX_SIZE) -> str:
     """Return the whole text. Encodings and errors are the same as in `read_text`."""
     return _decoded(stream.read(max_size + 1), f"{what} from standard input", max_size)

@@ -23,7 +23,7 @@ async def judge(request: web.Request) -> web.Response:
     and `Promoted` services, a `CancelledStack`, an `UpdatedNode` with its `NodeSpec`, a `RemovedNode`, and `Volumes`,
     each with `Name`, `Action` and `Body`. Each hazard has a `Code` and a `Message`. If it has a `Refusal`, the client
     should not make the change. A message about several services comes once for each `Service`.
-    The volumes in `LeftData` may be replaced by empty ones.
+    The volumes in `LeftData` may be replaced by empty ones. With `Rollback`, the specs are earlier ones.
     """
     cluster = control(request)
     body = await read_large_body(request)

@@ -1,5 +1,6 @@
 """`node upgrade`: installs the client's version on the nodes through SSH, and then restarts their daemons."""
 
+import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
@@ -293,6 +294,8 @@ def _slow_heartbeat(logins: Logins, is_needed: bool) -> Iterator[None]:
             spec["Labels"] = {**labels, FORMER_HEARTBEAT: str(period)} if is_slow else labels
             spec["Dispatcher"]["HeartbeatPeriod"] = max(period, _SLOW_HEARTBEAT) if is_slow else int(former)
             client.post("/swarm/update", spec, {"version": cluster["Version"]["Index"]})
+            if is_slow and period < _SLOW_HEARTBEAT:  # a node gets the later deadline only with its next heartbeat
+                time.sleep(2 * period / SECOND)
         return ""
 
     with suppress(ApiError):  # if the upgrade has begun already, changes may wait for the very restarts

@@ -122,9 +122,9 @@ def test_wheel_and_package_upgrade_the_last_release(
     check_shop_responds(machines, laptop)
     assert sql(laptop, "select id from orders") == "42"
     assert "No changes" in laptop.pyswarm(*DEPLOY, cwd=project).stdout
-    print(laptop.pyswarm("stack", "ps", "--no-trunc", "shop").stdout)
-    print(*(host.run("journalctl", "-u", "pyswarm").stdout for host in hosts))
-    assert containers(hosts) == before
+    logs = "".join(host.run("journalctl", "-u", "pyswarm").stdout for host in hosts)
+    assert containers(hosts) == before, logs
+    assert not re.search(r"nodes are down|\[error", logs), logs
 
 
 def test_host_without_apt_gets_pyswarm_and_is_told_what_it_lacks(machines: Machines, laptop: Laptop) -> None:

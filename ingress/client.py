@@ -321,6 +321,7 @@ class RelayPorts:
                 return True
             if self._wanted is None:
                 channel.close()
+                await channel.closed  # nothing else refers to this task, so it would be destroyed while it waits
                 raise _Outdated
         return False
 

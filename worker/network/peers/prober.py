@@ -126,8 +126,9 @@ class Prober:
                     self._send(sock, target)
                 period = self._peers.period
                 await asyncio.sleep(period)
-                # The nominal time counts, so that a stall of this process causes no alarm.
-                self._finish_round(period, self._receive(sock))
+                # The nominal time counts, so that a stall of this process causes no alarm. Neither does the time in
+                # which a new node sets up its first device, and cannot send.
+                self._finish_round(period if self._devices else 0.0, self._receive(sock))
 
     def _update_mask(self) -> None:
         """Update the mask in the responses. Doing this only once a round keeps it from delaying the starts of tasks."""

@@ -21,6 +21,10 @@ _MAX_LINE = 300
 """In bytes."""
 _ERROR = re.compile(r"(?<![\w/.-])(?i:error|fatal|panic|emerg|critical)(?![\w/-]|\.\w)|\w(Error|Exception)\b")
 """A log level or the class of an exception, but no part of a path or an option."""
+_COMPLAINT = re.compile(
+    r"(?i)\b(can'?t|cannot|could not|unable to|no such|not (found|set)|denied|refused|failed|invalid|missing)\b"
+)
+"""The words of programs that mark their errors in no other way."""
 _CHECK_THE_CHECK = "correct the check or the program; a slow start must fit into start_period (--health-start-period)"
 ON_ALL_ADDRESSES = (
     "let the program listen on 0.0.0.0; if it listens on $HOSTNAME, as Next.js does, set the environment variable "
@@ -53,10 +57,14 @@ def _telling_lines(lines: Sequence[str]) -> list[int]:
     # In Ruby, Java and Node.js, the error is the line above the indented stack trace.
     unindented = [number for number in range(first + 1) if not lines[number][0].isspace()]
     numbers.update(unindented[-1:])
-    errors = [number for number, line in enumerate(lines) if _ERROR.search(line[:_MAX_LINE])]
+    errors = _matching(_ERROR, lines) or _matching(_COMPLAINT, lines)
     if numbers.isdisjoint(errors):
         numbers.update(errors[-1:])
     return sorted(numbers)
+
+
+def _matching(pattern: re.Pattern[str], lines: Sequence[str]) -> list[int]:
+    return [number for number, line in enumerate(lines) if pattern.search(line[:_MAX_LINE])]
 
 
 def with_facts(finding: Finding, facts: ContainerFacts) -> list[Finding]:

@@ -30,7 +30,7 @@ _ADVICE = {
     Part.IPTABLES: "let the host's firewall replace only its own chains (`iptables-restore --noflush`)",
     Part.LINKS: "let the host's network manager ignore the interfaces psw* and pvx*",
     Part.ROUTES: "with systemd-networkd, set ManageForeignRoutes=no and ManageForeignRoutingPolicyRules=no",
-    Part.FORWARDING: "remove the lines that turn forwarding off from /etc/sysctl.conf and /etc/sysctl.d",
+    Part.FORWARDING: "if a line in /etc/sysctl.conf or /etc/sysctl.d turns forwarding off, remove it",
 }
 
 Repair = Callable[[HostChanges], Awaitable[set[Part]]]

@@ -363,6 +363,7 @@ def test_task_that_waits_for_its_image_shows_the_bytes_and_the_rate(size: int, s
         (["started", "THE CAUSE", *["\tfrom frame"] * 25], ["THE CAUSE", "...", *["\tfrom frame"] * 5]),
         (["started", "Error: old layout", *["advice"] * 20], ["Error: old layout", "...", *["advice"] * 5]),
         (["[ERROR] old", "KeyError: 'DB'", *["ending"] * 5], ["KeyError: 'DB'", *["ending"] * 5]),
+        (["started", "sh: app: not found", *["ending"] * 9], ["sh: app: not found", "...", *["ending"] * 5]),
         (["error: old", *["ok"] * 9, "FATAL: new"], [*["ok"] * 4, "FATAL: new"]),
         (["see /log/error.log, --error-page: 0 errors", *["ok"] * 9], ["ok"] * 5),
         (["Error: no db", *["  at f"] * 3, "}", "Node.js v22"], ["Error: no db", *["  at f"] * 3, "}", "Node.js v22"]),

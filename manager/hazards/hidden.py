@@ -13,7 +13,7 @@ from manager.hazards.writers import has_same_image, is_same_program
 from manager.rules.bindings import present, users_of
 from manager.rules.data import DataMount, abandoned_volumes, data_mounts, written_data
 from manager.rules.data_settings import PATH, changed_setting, data_settings
-from manager.rules.databases import holds_database
+from manager.rules.databases import holds_database, is_database
 from manager.rules.mounts import mount_targets, mounted_by
 from manager.state.store import View
 
@@ -42,15 +42,18 @@ def _changed_mounts(view: View, proposal: Proposal, old: Service, new: Service) 
         elif not kept:
             place = listed(mount.hosts) if mount.is_local else "the storage behind it"
             message = _no_longer_mounted(str(mount), name, place) + _rename_advice(mount, new_mounts)
-            is_refused = mount.writes and _starts_without_data(view, proposal, mount, new)
+            is_refused = mount.writes and _starts_without_data(view, proposal, mount, old, new)
             yield Hazard(HazardCode.HIDDEN, message, _refusal(mount, old, new) if is_refused else "")
 
 
-def _starts_without_data(view: View, proposal: Proposal, lost: DataMount, new: Service) -> bool:
+def _starts_without_data(view: View, proposal: Proposal, lost: DataMount, old: Service, new: Service) -> bool:
     """Return whether the service finds no data of its own in the place of the `lost` mount."""
     successor = next((mount for mount in data_mounts(view, new) if mount.target == lost.target), None)
+    container = new.spec.task.container
+    if successor is None and not (has_same_image(old.spec, new.spec) or is_database(container)):
+        return False  # another program, such as a proxy in place of a database
     if successor is None:  # a folder may have only code, and a rollback returns to a version that needed no mount
-        return holds_database(new.spec.task.container, lost.target) or (lost.is_volume and not proposal.is_rollback)
+        return holds_database(container, lost.target) or (lost.is_volume and not proposal.is_rollback)
     if not successor.hosts:  # another folder may be the same one after a move, so the client checks it
         return lost.is_volume or successor.is_volume
     others = (user for user in users_of(view, successor.name) if user.id != new.id)

@@ -198,11 +198,13 @@ def test_removed_stack_must_find_its_volume_at_the_same_path(cluster, new):
     assert outcome(judge(cluster, "hidden", new, deployment=Deployment("shop"))) == "refused"
 
 
-def test_only_a_rollback_may_drop_a_volume(cluster):
+def test_only_a_rollback_or_another_program_may_drop_a_volume(cluster):
     cluster.deploy(service("db", mount()))
     dropped = service("db", Mount(MountType.TMPFS, "", "/tmp"))
     assert outcome(judge(cluster, "hidden", dropped)) == "refused"
     assert outcome(judge(cluster, "hidden", dropped, is_rollback=True)) == "warned"
+    proxy = service("db", Mount(MountType.TMPFS, "", "/tmp"), image="proxy")
+    assert outcome(judge(cluster, "hidden", proxy)) == "warned"
 
 
 def test_mount_and_data_directory_may_move_together(cluster):

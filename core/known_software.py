@@ -165,7 +165,10 @@ def data_flags_of(image: str, command: Sequence[str]) -> dict[str, str]:
     server = server_of(public_image(image, command), command)
     values = dict(server.data_flags if server is not None else ())
     words = [part for word in _last_command(command) for part in word.split("=", 1)]
-    return values | {flag: value for flag, value in pairwise(words) if flag in values}
+    given = {flag: value for flag, value in pairwise(words) if flag in values}
+    if values:  # such a file can set any of the flags
+        given["the configuration file"] = next((word for word in words if word.endswith(".conf")), "")
+    return values | given
 
 
 def _program_of(command: Sequence[str]) -> str:

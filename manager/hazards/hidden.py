@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import product
 
-from core.docker.images import PROJECT_PATH
+from core.docker.images import PROJECT_PATH, is_cluster_image
 from core.model import Service, Volume
 from core.settings.hazards import HazardCode
 from core.settings.socket_mounts import normal_path
@@ -94,7 +94,9 @@ def _earlier_settings(
     """Return the settings of each earlier mount of the same data, and whether the same program has had them."""
     for service in predecessors:
         if earlier := [other for other in data_mounts(view, service) if other.name == mount.name]:
-            return [_settings_of(service, other) for other in earlier], has_same_image(service.spec, new.spec)
+            are_built = all(is_cluster_image(item.spec.task.container.image) for item in (service, new))
+            is_same = are_built or has_same_image(service.spec, new.spec)  # a build's name follows that of its service
+            return [_settings_of(service, other) for other in earlier], is_same
     volume = view.named(Volume, mount.name)
     if volume is None or not volume.data_settings or users_of(view, mount.name):
         return [], False
@@ -178,12 +180,17 @@ def _abandoned_volumes(view: View, proposal: Proposal, service: Service) -> Iter
     """
     mounts = data_mounts(view, service)
     former = [volume for volume in abandoned_volumes(view, service) if not is_unnamed(volume.spec.name)]
-    if not mounts or {mount.name for mount in mounts} & {volume.spec.name for volume in former}:
-        return
-    empty = next((mount for mount in mounts if mount.writes and not mount.hosts), None)
-    for volume in (volume for volume in former if volume.spec.name not in proposal.left_data):
-        name = volume.spec.name
-        is_refused = empty and proposal.deployment and not _is_of_project(service, empty.target)
+    mounted = {mount.name for mount in mounts}
+    has_none = mounted.isdisjoint(volume.spec.name for volume in former)
+    empty = [mount.target for mount in mounts if mount.writes and not mount.hosts]
+    with_data = [mount.target for mount in mounts if mount.hosts]
+    for volume in former:
+        name, target = volume.spec.name, volume.data_settings.get(PATH)
+        if name in mounted or name in proposal.left_data or not (target or (mounts and has_none)):
+            continue
+        lost = [target] if target else empty
+        is_lost = any(path not in with_data and not _is_of_project(service, path) for path in lost)
+        is_refused = is_lost and proposal.deployment is not None and PROJECT_PATH not in volume.labels
         message = _no_longer_mounted(f"volume {name}", service.spec.name, volume.hostname)
         yield Hazard(HazardCode.HIDDEN, message, LEAVE_DATA.format(name) if is_refused else "")
 

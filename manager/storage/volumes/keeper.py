@@ -295,13 +295,15 @@ def _note_data(tx: Transaction, task: Task, claim: VolumeClaim) -> None:
     volume = tx.get(Volume, claim.volume_id)
     if volume is None or not homes.may_have_written(task):
         return
-    settings = _data_settings(task, volume)
+    settings = _data_settings(tx, task, volume)
     if (not volume.has_data or settings != volume.data_settings) and _is_current(tx, task, claim):
         tx.update(replace(volume, has_data=True, data_settings=settings))
 
 
-def _data_settings(task: Task, volume: Volume) -> frozendict[str, str]:
+def _data_settings(view: View, task: Task, volume: Volume) -> frozendict[str, str]:
     """Return the volume's `data_settings` after a report of the task. An ended task may have a successor."""
+    if view.service(task.service_id) is not None and not users_of(view, volume.spec.name):
+        return frozendict()  # the service has dropped the mount, so it need not have one after its removal
     if task.service_name != volume.service_name or (volume.data_settings and not is_live(task)):
         return volume.data_settings
     for mount in task.spec.container.mounts:

@@ -24,7 +24,9 @@ def close_database_ports(image: str, flags: PortFlags, present: Sequence[api.Por
     Raises click.ClickException if that would close one of the `present` ports.
     """
     unstated = [port for ports in flags for port in ports if not port.get("HostIP")]
-    private = [port for port in unstated if is_database_port(image, port["TargetPort"])]
+    closed = {port["TargetPort"] for port in present if is_loopback(port.get("HostIP", ""))}
+    # The spec does not show which program a built image or a sidecar runs, but its deployment has closed the port.
+    private = [port for port in unstated if is_database_port(image, port["TargetPort"]) or port["TargetPort"] in closed]
     reachable = {_mapping(port) for port in present if not is_loopback(port.get("HostIP", ""))}
     for port in private:
         if _mapping(port) in reachable:
@@ -33,8 +35,7 @@ def close_database_ports(image: str, flags: PortFlags, present: Sequence[api.Por
         port["HostIP"] = LOOPBACK
         is_short = port.get("PublishMode", "ingress") == "ingress"
         opened = f"{ANY_IPV4}:{_mapping(port)}" if is_short else f"host_ip={ANY_IPV4}"
-        subject = f"Port {port['TargetPort']} of a database or cache"
-        print_text(f"{subject} is published on {LOOPBACK} only; to open it, write {opened}", err=True)
+        print_text(f"Port {port['TargetPort']} is published on {LOOPBACK} only; to open it, write {opened}", err=True)
 
 
 def ports_to_publish(

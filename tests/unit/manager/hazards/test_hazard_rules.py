@@ -160,6 +160,7 @@ def test_postgres_must_find_its_data_in_the_volume_again(cluster, old, new, is_r
         ("redis:8", "redis-server", "redis-server --appendonly yes", "refused"),
         ("redis:8", "--appendonly yes", "--appendonly yes --dir /tmp", "refused"),
         ("own", "redis-server", "sh -c 'id; exec redis-server --appendonly \"yes\"'", "refused"),
+        ("redis:8", "", "redis-server /etc/redis.conf", "refused"),
         ("redis:8", "", "--appendonly no --dir /data/ --maxmemory 1g", "silent"),
         ("redis:8", "--appendonly yes", "redis-check-aof", "silent"),
         ("own", "", "--dir /tmp", "silent"),
@@ -191,19 +192,36 @@ def test_program_must_find_its_volume_at_the_same_path(cluster, new, expected):
     assert not judge(cluster, "hidden", new, left_data=["data"])
 
 
-@pytest.mark.parametrize("new", [service("db", FOLDER), service("db", replace(mount(), target="/dta"))])
-def test_removed_stack_must_find_its_volume_at_the_same_path(cluster, new):
+NO_VOLUME = Mount(MountType.TMPFS, "", "/tmp")
+
+
+@pytest.mark.parametrize("other", [FOLDER, replace(mount(), target="/dta"), NO_VOLUME])
+def test_removed_stack_must_find_its_volume_at_the_same_path(cluster, other):
+    new = service("db", other)
     cluster.deploy(service("db", mount()))
     cluster.write(lambda tx: remove_service(tx, "db"))
     assert outcome(judge(cluster, "hidden", new, deployment=Deployment("shop"))) == "refused"
 
 
+def test_volume_that_was_dropped_before_a_removal_is_not_missed(cluster):
+    cluster.update(cluster.deploy(service("db", mount())).id, service("db", NO_VOLUME))
+    cluster.follow()
+    cluster.write(lambda tx: remove_service(tx, "db"))
+    assert not judge(cluster, "hidden", service("db", NO_VOLUME), deployment=Deployment("shop"))
+
+
+def test_renamed_build_must_find_its_volume_at_the_same_path(cluster):
+    cluster.deploy(service("web", mount(), image="pyswarm.invalid/shop/web"))
+    renamed = service("app", replace(mount(), target="/dta"), image="pyswarm.invalid/shop/app")
+    assert outcome(judge(cluster, "hidden", renamed, removed=["web"])) == "refused"
+
+
 def test_only_a_rollback_or_another_program_may_drop_a_volume(cluster):
     cluster.deploy(service("db", mount()))
-    dropped = service("db", Mount(MountType.TMPFS, "", "/tmp"))
+    dropped = service("db", NO_VOLUME)
     assert outcome(judge(cluster, "hidden", dropped)) == "refused"
     assert outcome(judge(cluster, "hidden", dropped, is_rollback=True)) == "warned"
-    proxy = service("db", Mount(MountType.TMPFS, "", "/tmp"), image="proxy")
+    proxy = service("db", NO_VOLUME, image="proxy")
     assert outcome(judge(cluster, "hidden", proxy)) == "warned"
 
 

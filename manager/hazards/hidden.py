@@ -114,7 +114,7 @@ def _on_setting(
     if setting == PATH:
         message = (
             f"{name} gets {mount} at {mount.target} instead of {old_target}. If it still uses {old_target}, it starts "
-            "without its data. What its tasks write outside their mounts is deleted with them"
+            "without its data. Files outside all mounts end with their task, so first save those with `pyswarm cp`"
         )
     else:
         message = (
@@ -192,6 +192,8 @@ def _abandoned_volumes(view: View, proposal: Proposal, service: Service) -> Iter
         is_lost = any(path not in with_data and not _is_of_project(service, path) for path in lost)
         is_refused = is_lost and proposal.deployment is not None and PROJECT_PATH not in volume.labels
         message = _no_longer_mounted(f"volume {name}", service.spec.name, volume.hostname)
+        if is_refused:
+            message += f". To keep the data, mount it again: in a compose file, give the volume `name: {name}`"
         yield Hazard(HazardCode.HIDDEN, message, LEAVE_DATA.format(name) if is_refused else "")
 
 

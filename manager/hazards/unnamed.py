@@ -31,9 +31,11 @@ def hidden(view: View, proposal: Proposal) -> Iterator[Hazard]:
             for mount in new.spec.task.container.mounts:
                 if mount.source and is_at(name, mount.target):
                     successor = mount.source if mount.type is MountType.VOLUME else ""
+                    hazard = _refusal(volume, f"the new mount of {new.spec.name} at {mount.target} hides", successor)
                     if (view.named(Volume, successor) or Volume()).has_data:
-                        successor = ""  # the adoption would replace its data
-                    yield _refusal(volume, f"the new mount of {new.spec.name} at {mount.target} hides", successor)
+                        caution = f"That sets aside what {successor} has now, so skip it if those are the right files"
+                        hazard = hazard._replace(message=f"{hazard.message}. {caution}")
+                    yield hazard
     for removed in services_named(view, proposal.removed):
         renamed = (new for old, new in changes if old is None and is_same_program(removed.spec, new.spec))
         for new, volume in product(renamed, _with_data(view, proposal, removed)):

@@ -5,19 +5,18 @@ from typing import NamedTuple
 
 from core.docker.images import is_cluster_image
 from core.errors import FailedPrecondition
-from core.known_software import Software, is_scratch_folder, server_of
-from core.model import Service, ServiceMode, ServiceSpec, Volume
+from core.known_software import Software, is_scratch_folder, public_image, server_of
+from core.model import Service, ServiceMode, ServiceSpec
 from core.settings.hazards import SHARE_DATA, HazardCode
 from core.settings.labels import IMAGE
 from core.settings.service import settings_of as service_settings
 from core.settings.sidecars import VOLUMES
-from core.settings.volumes import SHARING, Sharing, settings_of
+from core.settings.volumes import SHARING
 from manager.hazards.proposal import Hazard, Proposal, service_changes
 from manager.hazards.stacks import left_over
 from manager.rules.bindings import needs_several_nodes, size_of, tasks_using, users_of
 from manager.rules.data import DataMount, data_mounts, written_data
 from manager.rules.databases import holds_database
-from manager.rules.mounts import mounted_by
 from manager.rules.tasks import is_live
 from manager.rules.waits import is_migration
 from manager.state.store import View
@@ -163,23 +162,36 @@ def _image_names(spec: ServiceSpec) -> set[str]:
     return {part.partition(":")[0] for part in last_parts}
 
 
-def check_no_second_writer(view: View, spec: ServiceSpec) -> None:
-    """Raise FailedPrecondition if `stack run` would start a second copy of a volume's only writer."""
-    service = Service(spec=spec)
+def check_no_second_writer(view: View, spec: ServiceSpec, has_command: bool) -> None:
+    """Raise FailedPrecondition if `stack run` would start a second copy of a database, or of a volume's only writer.
+
+    `has_command` says that the command is not the service's own. It may still start the same server.
+    """
+    service, container = Service(spec=spec), spec.task.container
     deployed = view.service_by_name(spec.name) or service
-    if spec.mode.is_job or is_migration(view, deployed):
+    if spec.mode.is_job or is_migration(view, deployed) or (has_command and not _may_start_server(spec)):
         return
-    for mounted in mounted_by(service, 1):
-        volume = view.named(Volume, mounted.name)
-        if mounted.is_read_only or settings_of(volume.labels if volume else mounted.labels).sharing is Sharing.ALL:
+    for mount in (mount for mount in data_mounts(view, service) if mount.writes):
+        needs_one_writer = mount.is_volume and not (has_command or mount.allows_writers)
+        if not (needs_one_writer or holds_database(container, mount.target)):
             continue
-        for task, use in tasks_using(view, mounted.name):
-            is_copy = task.service_name == spec.name or is_same_program(spec, ServiceSpec(task=task.spec))
-            if is_copy and is_live(task) and not use.is_read_only:
+        if mount.is_volume:
+            tasks = [task for task, use in tasks_using(view, mount.name) if not use.is_read_only]
+        else:
+            tasks = list(view.tasks_of_service(deployed.id))
+        for task in filter(is_live, tasks):
+            if task.service_name == spec.name or is_same_program(spec, ServiceSpec(task=task.spec)):
                 raise FailedPrecondition(
-                    f"{task.service_name} is writing to volume {mounted.name}, which allows one writer: name the "
-                    f"command to run, such as `pyswarm stack run {spec.name} sh`"
+                    f"{task.service_name} is writing to {mount}, which allows one writer: stop it first, or name "
+                    f"another program to run, such as `pyswarm stack run {spec.name} sh`"
                 )
+
+
+def _may_start_server(spec: ServiceSpec) -> bool:
+    """Return whether the command is a well-known server's, or has only flags for the image's own program."""
+    command = _command(spec)
+    has_only_flags = not command or command[0].startswith("-")
+    return has_only_flags or server_of(public_image("", command), command) is not None
 
 
 def more_replicas(view: View, proposal: Proposal) -> Iterator[Hazard]:
@@ -244,10 +256,10 @@ def _several_replicas(service: Service, mount: DataMount, refusal: str = "") -> 
     separation = "put {{.Task.Slot}} into its volume's name"
     if mount.is_local and not (mount.is_volume or mount.has_home):
         separation = "set `max_replicas_per_node: 1`"
-    message = (
-        f"several replicas of {service.spec.name} may write to {mount} at the same time. Two copies of a "
-        f"database damage its data: keep a database at one replica, or {separation}"
-    )
+    advice = f"Two copies of a database damage its data: keep a database at one replica, or {separation}"
+    if mount.is_volume and not holds_database(service.spec.task.container, mount.target):
+        advice = f"If that is safe, as for uploads, label it {SHARING}=all. For a database, keep one replica"
+    message = f"several replicas of {service.spec.name} may write to {mount} at the same time. {advice}"
     return Hazard(HazardCode.SECOND_WRITER, message, refusal, service=service.spec.name)
 
 

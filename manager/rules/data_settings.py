@@ -32,6 +32,8 @@ def data_settings(container: ContainerSpec, target: str, subpath: str) -> dict[s
 
 def changed_setting(before: Mapping[str, str], after: Mapping[str, str]) -> str:
     """Return the name of a setting with which the program may not find its earlier data; else an empty string."""
+    if before.get(DIRECTORY) == "" and after.get(DIRECTORY):
+        return ""  # the server has kept no data here so far
     knows_directory = bool(before.get(DIRECTORY)) and DIRECTORY in after
     compared = before.keys() & after.keys() - {PATH if knows_directory else DIRECTORY}
     return min((name for name in compared if before[name] != after[name]), default="")

@@ -48,6 +48,7 @@ def read_proposal(view: View, body: object) -> Proposal:
         updated_node = replace(updated_node, spec=read_node_spec(fields.value("NodeSpec")))
     homes = {path: _find(view, Node, ref) for path, ref in fields.labels("AdoptedPaths").items()}
     target = fields.value("BackupTarget")
+    is_rollback = fields.flag("Rollback")
     return Proposal(
         specs=valid_specs(map(read_service_spec, fields.items("Services"))),
         removed=_service_names(view, fields.texts("Removed")),
@@ -59,8 +60,8 @@ def read_proposal(view: View, body: object) -> Proposal:
         cancelled_stack=fields.text("CancelledStack"),
         deployment=_read_deployment(fields.child("Deployment")),
         is_planned=fields.flag("Planned"),
-        shares_data=fields.flag("ShareData") or fields.flag("Rollback"),
-        is_rollback=fields.flag("Rollback"),
+        shares_data=fields.flag("ShareData") or is_rollback,
+        is_rollback=is_rollback,
         left_data=fields.texts("LeftData"),
         volume_commands=[_read_volume_command(view, item) for item in fields.children("Volumes")],
         adopted_paths={path: node for path, node in homes.items() if node is not None},

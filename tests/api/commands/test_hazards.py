@@ -203,6 +203,15 @@ async def test_rollback_to_a_removed_volume_is_refused(pyswarm, stack, shop, age
     assert mounted_volume(cluster) == "shop_data"
 
 
+@pytest.mark.parametrize("line", ["stack rollback -d shop", "service rollback -d shop_db"])
+async def test_rollback_may_drop_a_new_volume(pyswarm, stack, agents, cluster, line):
+    with_volume = SHOP.replace("postgres:16", "web")
+    await stack("deploy", with_volume.replace('["data:/data"]', "[]"))
+    await stack("deploy", with_volume)
+    await agents.follow_orders()
+    assert "volume shop_data is no longer mounted" in (await pyswarm(*line.split())).stderr
+
+
 async def test_restart_of_a_worker_that_shares_its_volume_gives_no_warning(stack, agents):
     text = """
     services:
@@ -462,7 +471,7 @@ async def test_ci_job_must_choose_where_its_written_folder_is(pyswarm, agents, c
 
 async def test_second_replica_of_an_unknown_program_gets_one_warning(pyswarm, shop):
     (warning,) = (await pyswarm("service", "scale", "-d", "shop_db=2")).stderr.splitlines()
-    assert "keep a database at one replica" in warning
+    assert "For a database, keep one replica" in warning
 
 
 async def test_deployment_that_allows_several_writers_announces_no_outage(stack, agents):

@@ -189,9 +189,7 @@ async def test_commands_publish_a_databases_port_as_a_file_does(
         assert ("on 127.0.0.1 only; to open it, write" in result.stderr) == binding.startswith("127.")
 
 
-async def test_any_closed_port_stays_closed_under_another_number(
-    pyswarm: PyswarmCli, cluster: MemoryCluster
-):
+async def test_any_closed_port_stays_closed_under_another_number(pyswarm: PyswarmCli, cluster: MemoryCluster):
     await pyswarm(*create("db", "127.0.0.1:7001:7001", image="own"))
     await pyswarm(*update("--publish-add", "7002:7001"))
     assert ports(cluster) == ["127.0.0.1:7001/tcp", "127.0.0.1:7002/tcp"]

@@ -59,8 +59,7 @@ async def run(request: web.Request) -> web.StreamResponse:
     with closing(Hijack(request)) as client:
         view, _ = await rpc(cluster.read_state())
         policy.check_service(view, spec)
-        if not body.get("HasCommand"):
-            check_no_second_writer(view, spec)
+        check_no_second_writer(view, spec, has_command=bool(body.get("HasCommand")))
         spec = with_credentials(spec, request, view.service_by_name(spec.name))
         spec = with_newest_external(view, spec)  # the spec may be that of an earlier release
         spec = one_off_spec(view, spec, secrets.token_hex(3), size or ())

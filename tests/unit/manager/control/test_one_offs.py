@@ -80,10 +80,12 @@ def test_job_does_not_bind_the_local_volumes_of_several_replicas(cluster: Volume
 
 
 def test_own_command_is_refused_only_beside_the_one_writer_of_a_volume(cluster: VolumeCluster):
-    check_no_second_writer(cluster.store, using())
-    check_no_second_writer(cluster.store, cluster.deploy(using(mount("media", sharing="all"), name="web")).spec)
+    check_no_second_writer(cluster.store, using(), has_command=False)
+    check_no_second_writer(
+        cluster.store, cluster.deploy(using(mount("media", sharing="all"), name="web")).spec, has_command=False
+    )
     with pytest.raises(FailedPrecondition, match="db is writing to volume data"):
-        check_no_second_writer(cluster.store, cluster.deploy(using()).spec)
+        check_no_second_writer(cluster.store, cluster.deploy(using()).spec, has_command=False)
 
 
 def changed(service: ServiceSpec, **container) -> ServiceSpec:
@@ -92,14 +94,16 @@ def changed(service: ServiceSpec, **container) -> ServiceSpec:
 
 def test_migration_runs_beside_the_writer_of_its_volume(cluster: VolumeCluster):
     cluster.deploy(using())
-    check_no_second_writer(cluster.store, changed(using(name="migrate"), args=("migrate",)))
+    check_no_second_writer(cluster.store, changed(using(name="migrate"), args=("migrate",)), has_command=False)
     with pytest.raises(FailedPrecondition, match="db is writing to volume data"):
-        check_no_second_writer(cluster.store, using(name="renamed"))
+        check_no_second_writer(cluster.store, using(name="renamed"), has_command=False)
 
 
 def test_job_is_never_refused(cluster: VolumeCluster):
     cluster.deploy(using())
-    check_no_second_writer(cluster.store, replace(using(name="import"), mode=ServiceMode.REPLICATED_JOB))
+    check_no_second_writer(
+        cluster.store, replace(using(name="import"), mode=ServiceMode.REPLICATED_JOB), has_command=False
+    )
 
 
 def test_job_has_the_post_start_hooks_of_its_service(cluster: VolumeCluster):

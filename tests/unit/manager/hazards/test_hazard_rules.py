@@ -1,11 +1,13 @@
 """The rules, for other shapes than those in the tests of the commands."""
 
 import shlex
+from contextlib import nullcontext
 from dataclasses import replace
 
 import pytest
 
 from core.docker.images import PROJECT_PATH
+from core.errors import FailedPrecondition
 from core.model import (
     Availability,
     ContainerStatus,
@@ -33,6 +35,7 @@ from core.settings.routes import route_labels
 from core.settings.sidecars import SHARES, SIDECAR_OF
 from manager.hazards.judge import hazards_of
 from manager.hazards.proposal import Deployment, Proposal
+from manager.hazards.writers import check_no_second_writer
 from manager.transactions.services import remove_service
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 
@@ -223,6 +226,25 @@ def test_only_a_rollback_or_another_program_may_drop_a_volume(cluster):
     assert outcome(judge(cluster, "hidden", dropped, is_rollback=True)) == "warned"
     proxy = service("db", NO_VOLUME, image="proxy")
     assert outcome(judge(cluster, "hidden", proxy)) == "warned"
+
+
+@pytest.mark.parametrize("source", [mount(), mount(sharing="all"), FOLDER])
+@pytest.mark.parametrize("image", ["postgres:17", "own"])
+@pytest.mark.parametrize(
+    ("command", "is_refused"),
+    [("-c fsync=off", True), ("postgres -c fsync=off", True), ("sh -c 'exec postgres'", True), ("psql", False)],
+)
+def test_run_starts_no_second_server_with_any_command(cluster, source, image, command, is_refused):
+    data = replace(source, target=OLD_LAYOUT.target)
+    cluster.deploy(service("db", data, image=image))
+    with pytest.raises(FailedPrecondition, match="allows one writer") if is_refused else nullcontext():
+        spec = service("db", data, image=image, args=tuple(shlex.split(command)))
+        check_no_second_writer(cluster.store, spec, has_command=True)
+
+
+def test_correction_of_a_database_s_path_is_no_change_of_its_directory(cluster):
+    cluster.deploy(postgres("17", "/dta"))
+    assert not judge(cluster, "hidden", postgres("17", "/data"))
 
 
 def test_mount_and_data_directory_may_move_together(cluster):

@@ -328,8 +328,12 @@ class NodeNetworks:
         """Make the host's state equal to `_networks`. Call this with `_changed` locked."""
         self._probes.follow(self._networks)
         skipped = skipped_peers(self._described, self._networks)
-        errors = await self._setup.apply(self._networks, self._probes.unusable | skipped)
-        await self._probes.respond()
+        self._probes.is_setting_up = True
+        try:
+            errors = await self._setup.apply(self._networks, self._probes.unusable | skipped)
+            await self._probes.respond()
+        finally:
+            self._probes.is_setting_up = False
         self._changed.notify_all()
         found = [NetworkError(key, f"network {self._name(key)}: {reason}") for key, reason in sorted(errors.items())]
         for error in found:

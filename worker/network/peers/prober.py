@@ -49,6 +49,8 @@ class Prober:
         self.far_nodes: Mapping[str, int] = {}
         self.unusable: Unusable = frozenset()
         self.unusable_changed = asyncio.Event()
+        self.is_setting_up = False
+        """Whether the networks of the last `follow` are still being set up."""
         self._node_id = node_id
         self._responder = responder
         self._responses: tuple[tuple[Device, ...], int] | None = None
@@ -126,9 +128,12 @@ class Prober:
                     self._send(sock, target)
                 period = self._peers.period
                 await asyncio.sleep(period)
-                # The nominal time counts, so that a stall of this process causes no alarm. Neither does the time in
-                # which a new node sets up its first device, and cannot send.
-                self._finish_round(period if self._devices else 0.0, self._receive(sock))
+                # The nominal time counts, so that a stall of this process causes no alarm.
+                self._finish_round(0.0 if self._cannot_send_yet() else period, self._receive(sock))
+
+    def _cannot_send_yet(self) -> bool:
+        """Return whether a new node is still setting up its networks, which takes long on a slow host."""
+        return self.is_setting_up and not any(link.has_responded for link in self._peers.links.values())
 
     def _update_mask(self) -> None:
         """Update the mask in the responses. Doing this only once a round keeps it from delaying the starts of tasks."""

@@ -24,11 +24,11 @@ def close_database_ports(image: str, flags: PortFlags, present: Sequence[api.Por
     Raises click.ClickException if that would close one of the `present` ports.
     """
     unstated = [port for ports in flags for port in ports if not port.get("HostIP")]
-    opened = [port for port in present if not is_loopback(port.get("HostIP", ""))]
-    closed = {port["TargetPort"] for port in present} - {port["TargetPort"] for port in opened}
+    open_ports = [port for port in present if not is_loopback(port.get("HostIP", ""))]
+    closed = {port["TargetPort"] for port in present} - {port["TargetPort"] for port in open_ports}
     # The spec does not show which program a built image or a sidecar runs, but its deployment has closed the port.
     private = [port for port in unstated if is_database_port(image, port["TargetPort"]) or port["TargetPort"] in closed]
-    reachable = set(map(_mapping, opened))
+    reachable = set(map(_mapping, open_ports))
     for port in private:
         if _mapping(port) in reachable:
             raise click.ClickException(open_port_refusal(_mapping(port)))

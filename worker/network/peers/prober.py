@@ -129,10 +129,10 @@ class Prober:
                 period = self._peers.period
                 await asyncio.sleep(period)
                 # The nominal time counts, so that a stall of this process causes no alarm.
-                self._finish_round(0.0 if self._cannot_send_yet() else period, self._receive(sock))
+                self._finish_round(0.0 if self._awaits_set_up() else period, self._receive(sock))
 
-    def _cannot_send_yet(self) -> bool:
-        """Return whether a new node is still setting up its networks, which takes long on a slow host."""
+    def _awaits_set_up(self) -> bool:
+        """Return whether the networks are being set up, and no peer has responded yet. That is no loss."""
         return self.is_setting_up and not any(link.has_responded for link in self._peers.links.values())
 
     def _update_mask(self) -> None:

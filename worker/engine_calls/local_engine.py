@@ -32,11 +32,12 @@ class LocalEngine:
     """The engine at `url`, unix:///path or tcp://host:port. Each call uses its own connection.
 
     A call uses the client's API version, or the nearest version that the engine supports. The engine's versions are
-    read at each call, because the engine may have been replaced.
+    read at each call, because the engine may have been replaced. `timeout_factor` multiplies the timeouts of calls.
     """
 
-    def __init__(self, url: str) -> None:
+    def __init__(self, url: str, timeout_factor: int = 1) -> None:
         self.url = url
+        self._timeout_factor = timeout_factor
         self.api_version = API_VERSION
         """The API version to advertise: the newest that pyswarm and the engine both supported at the last call."""
         self._socket = EngineSocket(url)
@@ -55,7 +56,7 @@ class LocalEngine:
             body = when_complete(body)
         async with self._client() as client:
             try:
-                async with asyncio.timeout(_PING_SECONDS):
+                async with asyncio.timeout(self._timeout_factor * _PING_SECONDS):
                     engine_version = await self._supported_version(client, version or API_VERSION)
                 agent = next((value for name, value in headers if name.lower() == "user-agent"), "")
                 path = adapt(method, path, version or engine_version, engine_version, agent)
@@ -72,7 +73,7 @@ class LocalEngine:
         if not await self.is_served():
             raise EngineGone(self.url)
         try:
-            async with asyncio.timeout(seconds), self.request("GET", path, None) as response:
+            async with asyncio.timeout(self._timeout_factor * seconds), self.request("GET", path, None) as response:
                 return dict(await response.json()) if response.status == 200 else {}
         except aiohttp.ClientError, TimeoutError:
             raise EngineGone(self.url) from None
@@ -120,4 +121,4 @@ class LocalEngine:
         return await client.oldest_version() or version
 
     def _client(self) -> EngineClient:
-        return EngineClient(self.url, connect_timeout=_CONNECT_SECONDS)
+        return EngineClient(self.url, connect_timeout=self._timeout_factor * _CONNECT_SECONDS)

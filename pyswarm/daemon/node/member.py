@@ -118,7 +118,7 @@ class Member:
         )
         self.images, self.volumes = self._execution.images, self._execution.volumes
         self.disks = self._execution.disks
-        engine = LocalEngine(config.executor_url)
+        engine = LocalEngine(config.executor_url, config.timeout_factor)
         self.attachments = self._new_attachments(engine)
         self.meter = Meter(lambda: self._agent.tasks)
         self.evictions = Counter[str]()

@@ -1,16 +1,18 @@
 """Rules against a second writer on the same data."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import NamedTuple
 
 from core.docker.images import is_cluster_image
 from core.errors import FailedPrecondition
-from core.known_software import Software, is_scratch_folder, public_image, server_of
+from core.known_software import Software, is_scratch_folder, server_of
 from core.model import Service, ServiceMode, ServiceSpec
 from core.settings.hazards import SHARE_DATA, HazardCode
 from core.settings.labels import IMAGE
 from core.settings.service import settings_of as service_settings
 from core.settings.sidecars import VOLUMES
+from core.settings.socket_mounts import normal_path
 from core.settings.volumes import SHARING
 from manager.hazards.proposal import Hazard, Proposal, service_changes
 from manager.hazards.stacks import left_over
@@ -162,36 +164,44 @@ def _image_names(spec: ServiceSpec) -> set[str]:
     return {part.partition(":")[0] for part in last_parts}
 
 
-def check_no_second_writer(view: View, spec: ServiceSpec, has_command: bool) -> None:
-    """Raise FailedPrecondition if `stack run` would start a second copy of a database, or of a volume's only writer.
+def without_second_writer(view: View, spec: ServiceSpec, has_command: bool) -> ServiceSpec:
+    """Return the spec for `stack run`, in which the files of a running database are read-only.
 
-    `has_command` says that the command is not the service's own. It may still start the same server.
+    `has_command` says that the command is not the service's own. Any command may still start the server. Raises
+    FailedPrecondition if the service's own command would be a second writer.
     """
-    service, container = Service(spec=spec), spec.task.container
+    container = spec.task.container
+    protected = set()
+    for mount, writer in _written_by_copies(view, spec):
+        is_database = holds_database(container, mount.target)
+        if not has_command and (is_database or (mount.is_volume and not mount.allows_writers)):
+            raise FailedPrecondition(
+                f"{writer} is writing to {mount}, which allows one writer: name the command to run, such as "
+                f"`pyswarm stack run {spec.name} sh`"
+            )
+        if is_database:
+            protected.add(mount.target)
+    mounts = [
+        replace(mount, read_only=True) if normal_path(mount.target) in protected else mount
+        for mount in container.mounts
+    ]
+    return replace(spec, task=replace(spec.task, container=replace(container, mounts=tuple(mounts))))
+
+
+def _written_by_copies(view: View, spec: ServiceSpec) -> Iterator[tuple[DataMount, str]]:
+    """Yield the spec's mounts to which a task of the same service or program writes, each with that service's name."""
+    service = Service(spec=spec)
     deployed = view.service_by_name(spec.name) or service
-    if spec.mode.is_job or is_migration(view, deployed) or (has_command and not _may_start_server(spec)):
+    if spec.mode.is_job or is_migration(view, deployed):
         return
     for mount in (mount for mount in data_mounts(view, service) if mount.writes):
-        needs_one_writer = mount.is_volume and not (has_command or mount.allows_writers)
-        if not (needs_one_writer or holds_database(container, mount.target)):
-            continue
         if mount.is_volume:
             tasks = [task for task, use in tasks_using(view, mount.name) if not use.is_read_only]
         else:
             tasks = list(view.tasks_of_service(deployed.id))
         for task in filter(is_live, tasks):
             if task.service_name == spec.name or is_same_program(spec, ServiceSpec(task=task.spec)):
-                raise FailedPrecondition(
-                    f"{task.service_name} is writing to {mount}, which allows one writer: stop it first, or name "
-                    f"another program to run, such as `pyswarm stack run {spec.name} sh`"
-                )
-
-
-def _may_start_server(spec: ServiceSpec) -> bool:
-    """Return whether the command is a well-known server's, or has only flags for the image's own program."""
-    command = _command(spec)
-    has_only_flags = not command or command[0].startswith("-")
-    return has_only_flags or server_of(public_image("", command), command) is not None
+                yield mount, task.service_name
 
 
 def more_replicas(view: View, proposal: Proposal) -> Iterator[Hazard]:

@@ -14,7 +14,7 @@ from core.model import Service, StatusCode, Task, TaskState
 from core.settings.one_offs import INPUT_WINDOW, LEASE_SECONDS
 from core.transport.hijack import Connection
 from core.transport.streams import Stream
-from manager.hazards.writers import check_no_second_writer
+from manager.hazards.writers import without_second_writer
 from manager.releases.external import with_newest_external
 from manager.rules.tasks import ended_by_itself, is_dead, is_wanted
 from manager.teams import policy
@@ -59,7 +59,7 @@ async def run(request: web.Request) -> web.StreamResponse:
     with closing(Hijack(request)) as client:
         view, _ = await rpc(cluster.read_state())
         policy.check_service(view, spec)
-        check_no_second_writer(view, spec, has_command=bool(body.get("HasCommand")))
+        spec = without_second_writer(view, spec, has_command=bool(body.get("HasCommand")))
         spec = with_credentials(spec, request, view.service_by_name(spec.name))
         spec = with_newest_external(view, spec)  # the spec may be that of an earlier release
         spec = one_off_spec(view, spec, secrets.token_hex(3), size or ())

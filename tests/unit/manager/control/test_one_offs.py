@@ -6,7 +6,7 @@ import pytest
 
 from core.errors import FailedPrecondition, InvalidArgument
 from core.model import Hook, NodeState, Placement, RunOptions, Service, ServiceMode, ServiceSpec, TaskState, Volume
-from manager.hazards.writers import check_no_second_writer
+from manager.hazards.writers import without_second_writer
 from manager.workloads.one_offs import one_off_spec
 from tests.support.memory.small_cluster import spec
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
@@ -80,12 +80,12 @@ def test_job_does_not_bind_the_local_volumes_of_several_replicas(cluster: Volume
 
 
 def test_own_command_is_refused_only_beside_the_one_writer_of_a_volume(cluster: VolumeCluster):
-    check_no_second_writer(cluster.store, using(), has_command=False)
-    check_no_second_writer(
+    without_second_writer(cluster.store, using(), has_command=False)
+    without_second_writer(
         cluster.store, cluster.deploy(using(mount("media", sharing="all"), name="web")).spec, has_command=False
     )
     with pytest.raises(FailedPrecondition, match="db is writing to volume data"):
-        check_no_second_writer(cluster.store, cluster.deploy(using()).spec, has_command=False)
+        without_second_writer(cluster.store, cluster.deploy(using()).spec, has_command=False)
 
 
 def changed(service: ServiceSpec, **container) -> ServiceSpec:
@@ -94,14 +94,14 @@ def changed(service: ServiceSpec, **container) -> ServiceSpec:
 
 def test_migration_runs_beside_the_writer_of_its_volume(cluster: VolumeCluster):
     cluster.deploy(using())
-    check_no_second_writer(cluster.store, changed(using(name="migrate"), args=("migrate",)), has_command=False)
+    without_second_writer(cluster.store, changed(using(name="migrate"), args=("migrate",)), has_command=False)
     with pytest.raises(FailedPrecondition, match="db is writing to volume data"):
-        check_no_second_writer(cluster.store, using(name="renamed"), has_command=False)
+        without_second_writer(cluster.store, using(name="renamed"), has_command=False)
 
 
 def test_job_is_never_refused(cluster: VolumeCluster):
     cluster.deploy(using())
-    check_no_second_writer(
+    without_second_writer(
         cluster.store, replace(using(name="import"), mode=ServiceMode.REPLICATED_JOB), has_command=False
     )
 

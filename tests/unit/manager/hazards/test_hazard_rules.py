@@ -1,7 +1,6 @@
 """The rules, for other shapes than those in the tests of the commands."""
 
 import shlex
-from contextlib import nullcontext
 from dataclasses import replace
 
 import pytest
@@ -35,7 +34,7 @@ from core.settings.routes import route_labels
 from core.settings.sidecars import SHARES, SIDECAR_OF
 from manager.hazards.judge import hazards_of
 from manager.hazards.proposal import Deployment, Proposal
-from manager.hazards.writers import check_no_second_writer
+from manager.hazards.writers import without_second_writer
 from manager.transactions.services import remove_service
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
 
@@ -230,16 +229,17 @@ def test_only_a_rollback_or_another_program_may_drop_a_volume(cluster):
 
 @pytest.mark.parametrize("source", [mount(), mount(sharing="all"), FOLDER])
 @pytest.mark.parametrize("image", ["postgres:17", "own"])
-@pytest.mark.parametrize(
-    ("command", "is_refused"),
-    [("-c fsync=off", True), ("postgres -c fsync=off", True), ("sh -c 'exec postgres'", True), ("psql", False)],
-)
-def test_run_starts_no_second_server_with_any_command(cluster, source, image, command, is_refused):
-    data = replace(source, target=OLD_LAYOUT.target)
-    cluster.deploy(service("db", data, image=image))
-    with pytest.raises(FailedPrecondition, match="allows one writer") if is_refused else nullcontext():
-        spec = service("db", data, image=image, args=tuple(shlex.split(command)))
-        check_no_second_writer(cluster.store, spec, has_command=True)
+def test_run_cannot_write_to_the_files_of_a_running_database(cluster, source, image):
+    def writable(spec):
+        mounts = without_second_writer(cluster.store, spec, has_command=True).task.container.mounts
+        return [mount.target for mount in mounts if not mount.read_only]
+
+    spec = service("db", replace(source, target=OLD_LAYOUT.target), mount("dumps"), image=image)
+    assert writable(spec) == [OLD_LAYOUT.target, "/dumps"]
+    cluster.deploy(spec)
+    assert writable(spec) == ["/dumps"]
+    with pytest.raises(FailedPrecondition, match="allows one writer"):
+        without_second_writer(cluster.store, spec, has_command=False)
 
 
 def test_correction_of_a_database_s_path_is_no_change_of_its_directory(cluster):

@@ -6,6 +6,7 @@ from itertools import product
 from core.docker.images import PROJECT_PATH, is_cluster_image
 from core.model import Service, Volume
 from core.settings.hazards import HazardCode
+from core.settings.labels import STACK
 from core.settings.socket_mounts import normal_path
 from core.settings.unnamed_volumes import is_unnamed
 from manager.hazards.proposal import Hazard, Proposal, listed, promotions, service_changes, services_named
@@ -117,9 +118,10 @@ def _on_setting(
             "without its data. Files outside all mounts end with their task, so first save those with `pyswarm cp`"
         )
     else:
+        undone = "the change" if mount.target == old_target else f"the mount's change from {old_target}"
         message = (
             f"after the change of {setting}, {name} would not find its data in {mount}, and may overwrite it. Undo "
-            "the change, or first move or convert the data"
+            f"{undone}, or first move or convert the data"
         )
     if is_refused:
         yield Hazard(HazardCode.HIDDEN, message, f"If the change is right, add `--leave-data {mount.name}`")
@@ -155,6 +157,31 @@ def renamed_with_volumes(view: View, proposal: Proposal) -> Iterator[Hazard]:
             if advice := _rename_advice(mount, data_mounts(view, new)):
                 cause = f"{new.spec.name} does not get {mount} of the removed service {removed.spec.name}"
                 yield Hazard(HazardCode.HIDDEN, cause + advice, _refusal(mount, removed, new))
+
+
+def renamed_after_removal(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    """Refuse a new service with an empty volume in the place of one that a removed service of the stack has left."""
+    if proposal.deployment is None:
+        return
+    changes = list(service_changes(view, proposal))
+    added = [new for old, new in changes if old is None]
+    in_use = {mount.name for _, new in changes for mount in data_mounts(view, new)}.union(proposal.left_data)
+    left: dict[str, list[Volume]] = {}
+    for volume in view.all(Volume) if added else ():
+        is_of_stack = volume.labels.get(STACK) == proposal.deployment.stack and PROJECT_PATH not in volume.labels
+        has_lost_service = volume.service_name not in proposal.specs and not users_of(view, volume.spec.name)
+        if is_of_stack and has_lost_service and volume.has_data and not volume.removed:
+            left.setdefault(volume.data_settings.get(PATH, ""), []).append(volume)
+    for new in added:
+        for mount in (mount for mount in data_mounts(view, new) if mount.writes and mount.target and not mount.hosts):
+            for volume in left.get(mount.target, ()):
+                name = volume.spec.name
+                if name not in in_use and volume.data_settings.keys() == _settings_of(new, mount).keys():
+                    message = (
+                        f"{new.spec.name} would start with the empty {mount}, and not with volume {name} of the "
+                        f"removed service {volume.service_name}. To keep the data, give the volume `name: {name}`"
+                    )
+                    yield Hazard(HazardCode.HIDDEN, message, LEAVE_DATA.format(name))
 
 
 def _rename_advice(old: DataMount, new_mounts: Sequence[DataMount]) -> str:

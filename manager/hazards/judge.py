@@ -37,6 +37,7 @@ _RULES: tuple[Callable[[View, Proposal], Iterable[Hazard]], ...] = (
     hidden.changed_settings,
     hidden.options_for_local_volumes,
     hidden.renamed_with_volumes,
+    hidden.renamed_after_removal,
     services.fewer_replicas,
     services.excluded_homes,
     services.removals,

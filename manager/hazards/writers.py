@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from core.docker.images import is_cluster_image
 from core.errors import FailedPrecondition
-from core.known_software import Software, is_scratch_folder, server_of
+from core.known_software import Software, is_scratch_folder, public_image, server_of
 from core.model import Service, ServiceMode, ServiceSpec
 from core.settings.hazards import SHARE_DATA, HazardCode
 from core.settings.labels import IMAGE
@@ -168,15 +168,16 @@ def without_second_writer(view: View, spec: ServiceSpec, has_command: bool) -> S
     """Return the spec for `stack run`, in which the files of a running database are read-only.
 
     `has_command` says that the command is not the service's own. Any command may still start the server. Raises
-    FailedPrecondition if the service's own command would be a second writer.
+    FailedPrecondition if it clearly does, or if the service's own command would be a second writer.
     """
     container = spec.task.container
     protected = set()
     for mount, writer in _written_by_copies(view, spec):
         is_database = holds_database(container, mount.target)
-        if not has_command and (is_database or (mount.is_volume and not mount.allows_writers)):
+        is_second_writer = not has_command and mount.is_volume and not mount.allows_writers
+        if is_second_writer or (is_database and (not has_command or _starts_server(spec))):
             raise FailedPrecondition(
-                f"{writer} is writing to {mount}, which allows one writer: name the command to run, such as "
+                f"{writer} is writing to {mount}, which allows one writer: name another program to run, such as "
                 f"`pyswarm stack run {spec.name} sh`"
             )
         if is_database:
@@ -186,6 +187,13 @@ def without_second_writer(view: View, spec: ServiceSpec, has_command: bool) -> S
         for mount in container.mounts
     ]
     return replace(spec, task=replace(spec.task, container=replace(container, mounts=tuple(mounts))))
+
+
+def _starts_server(spec: ServiceSpec) -> bool:
+    """Return whether the command is a well-known server's, or has only flags for the image's own program."""
+    command = _command(spec)
+    has_only_flags = not command or command[0].startswith("-")
+    return has_only_flags or server_of(public_image("", command), command) is not None
 
 
 def _written_by_copies(view: View, spec: ServiceSpec) -> Iterator[tuple[DataMount, str]]:

@@ -171,17 +171,17 @@ async def test_database_is_refused_without_the_volume_of_its_data_directory(stac
     assert (await stack("deploy", mistaken, "--leave-data=shop_data")).exit == 0
 
 
-@pytest.mark.parametrize("way", ["service update", "renamed service", "removed stack"])
+@pytest.mark.parametrize("way", ["service update", "renamed service", "removed stack", "renamed and removed stack"])
 async def test_other_ways_to_an_empty_volume_are_refused_too(pyswarm, stack, shop, cluster, way):
     async def change(*flags):
         if way == "service update":
             return await pyswarm.run(
                 "service", "update", "-d", "--mount-add=src=shop_other,dst=/data", *flags, "shop_db"
             )
-        text = OTHER_VOLUME.replace("db:", "pg:") if way == "renamed service" else OTHER_VOLUME
+        text = OTHER_VOLUME.replace("db:", "pg:") if way.startswith("renamed") else OTHER_VOLUME
         return await stack("deploy", text, "--prune", *flags)
 
-    if way == "removed stack":
+    if way.endswith("removed stack"):
         await pyswarm("stack", "rm", "shop")
     refused = await change()
     assert (refused.exit, LEAVE_DATA in refused.stderr) == (1, True)

@@ -234,12 +234,16 @@ def test_run_cannot_write_to_the_files_of_a_running_database(cluster, source, im
         mounts = without_second_writer(cluster.store, spec, has_command=True).task.container.mounts
         return [mount.target for mount in mounts if not mount.read_only]
 
-    spec = service("db", replace(source, target=OLD_LAYOUT.target), mount("dumps"), image=image)
+    data = replace(source, target=OLD_LAYOUT.target)
+    spec = service("db", data, mount("dumps"), image=image, args=("./start",))
     assert writable(spec) == [OLD_LAYOUT.target, "/dumps"]
     cluster.deploy(spec)
     assert writable(spec) == ["/dumps"]
     with pytest.raises(FailedPrecondition, match="allows one writer"):
         without_second_writer(cluster.store, spec, has_command=False)
+    for args in (("-c", "fsync=off"), ("postgres",)):
+        with pytest.raises(FailedPrecondition, match="allows one writer"):
+            writable(service("db", data, image=image, args=args))
 
 
 def test_correction_of_a_database_s_path_is_no_change_of_its_directory(cluster):

@@ -1,11 +1,9 @@
 """The rules, for other shapes than those in the tests of the commands."""
 
-import shlex
 from dataclasses import replace
 
 import pytest
 
-from core.docker.images import PROJECT_PATH
 from core.errors import FailedPrecondition
 from core.model import (
     Availability,
@@ -23,47 +21,33 @@ from core.model import (
     TaskState,
     VolumeAction,
     VolumeCommand,
-    VolumeOptions,
 )
 from core.model.releases import Origin
 from core.model.routes import Route
-from core.settings.labels import STACK
 from core.settings.paths import SHARED
 from core.settings.releases import State
 from core.settings.routes import route_labels
 from core.settings.sidecars import SHARES, SIDECAR_OF
-from manager.hazards.judge import hazards_of
-from manager.hazards.proposal import Deployment, Proposal
+from manager.hazards.proposal import Deployment
 from manager.hazards.writers import without_second_writer
 from manager.transactions.services import remove_service
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
-
-NFS = mount(options={"type": "nfs"})
-FOLDER = Mount(MountType.BIND, "/srv/data", "/data")
-PER_SLOT = replace(mount("data-{{.Task.Slot}}"), target="/data")
-SUBPATH = replace(mount(), volume=VolumeOptions(subpath="18"))
+from tests.unit.manager.hazards.proposals import (
+    FOLDER,
+    NFS,
+    OLD_LAYOUT,
+    PER_SLOT,
+    SUBPATH,
+    judge,
+    outcome,
+    postgres,
+    service,
+)
 
 
 @pytest.fixture
 def cluster():
     return VolumeCluster()
-
-
-def service(name, *mounts, replicas=1, **container):
-    spec = using(*mounts, name=name, replicas=replicas)
-    task = replace(spec.task, container=replace(spec.task.container, **container))
-    return replace(spec, task=task, labels={STACK: "shop"})
-
-
-def judge(cluster, code, *specs, **fields):
-    proposal = Proposal({spec.name: spec for spec in specs}, **fields)
-    return [hazard for hazard in hazards_of(cluster.store, proposal) if hazard.code == code]
-
-
-def outcome(hazards):
-    if not hazards:
-        return "silent"
-    return "refused" if hazards[0].refusal else "warned"
 
 
 @pytest.mark.parametrize(
@@ -84,9 +68,6 @@ def outcome(hazards):
 def test_new_writer_beside_a_service_that_has_left_the_files(cluster, old, new, expected):
     cluster.deploy(old)
     assert outcome(judge(cluster, "second-writer", new, deployment=Deployment("shop"))) == expected
-
-
-OLD_LAYOUT = replace(mount(), target="/var/lib/postgresql/data/")
 
 
 @pytest.mark.parametrize(
@@ -129,104 +110,6 @@ def test_second_server_on_a_database_is_refused_with_any_flags(cluster, copy, ex
     assert outcome(judge(cluster, "second-writer", service("copy", OLD_LAYOUT, **copy))) == expected
 
 
-def postgres(tag, target, directory="", subpath=""):
-    volume = replace(mount(), target=f"/var/lib/postgresql{target}", volume=VolumeOptions(subpath=subpath))
-    return service("db", volume, image=f"postgres:{tag}", env=(f"PGDATA={directory}",) if directory else ())
-
-
-@pytest.mark.parametrize(
-    ("old", "new", "is_refused"),
-    [
-        (postgres("17", "/data"), postgres("17", "/data", "/var/lib/postgresql/data/pgdata"), True),
-        (postgres("17", "/data", "/var/lib/postgresql/data/pgdata"), postgres("17", "/data"), True),
-        (postgres("17", "/data"), postgres("17", ""), True),
-        (postgres("17", "/data"), postgres("18", ""), True),
-        (postgres("latest", "/data"), postgres("latest", ""), True),
-        (postgres("17", "/data"), postgres("17", "/data", subpath="17"), True),
-        (postgres("17", "/data"), postgres("17.2", "/data", "/var/lib/postgresql/data/"), False),
-        (postgres("17", "/data"), postgres("17", "/pgdata", "/var/lib/postgresql/pgdata"), False),
-        (postgres("latest", ""), postgres("18", "", "/var/lib/postgresql/18/docker"), False),
-    ],
-)
-def test_postgres_must_find_its_data_in_the_volume_again(cluster, old, new, is_refused):
-    cluster.deploy(old)
-    assert any(hazard.refusal for hazard in judge(cluster, "hidden", new)) == is_refused
-    assert not judge(cluster, "hidden", new, left_data=["data"])
-    cluster.write(lambda tx: remove_service(tx, "db"))
-    assert any(hazard.refusal for hazard in judge(cluster, "hidden", new)) == is_refused, "after its removal"
-
-
-@pytest.mark.parametrize(
-    ("image", "before", "after", "expected"),
-    [
-        ("redis:8", "redis-server", "redis-server --appendonly yes", "refused"),
-        ("redis:8", "--appendonly yes", "--appendonly yes --dir /tmp", "refused"),
-        ("own", "redis-server", "sh -c 'id; exec redis-server --appendonly \"yes\"'", "refused"),
-        ("redis:8", "", "redis-server /etc/redis.conf", "refused"),
-        ("redis:8", "", "--appendonly no --dir /data/ --maxmemory 1g", "silent"),
-        ("redis:8", "--appendonly yes", "redis-check-aof", "silent"),
-        ("own", "", "--dir /tmp", "silent"),
-    ],
-)
-def test_flags_that_choose_other_data_files_are_refused(cluster, image, before, after, expected):
-    old, new = (service("db", mount(), image=image, args=tuple(shlex.split(text))) for text in (before, after))
-    cluster.deploy(old)
-    assert outcome(judge(cluster, "hidden", new)) == expected
-    assert not judge(cluster, "hidden", new, left_data=["data"])
-    cluster.write(lambda tx: remove_service(tx, "db"))
-    assert outcome(judge(cluster, "hidden", new)) == expected, "after its removal"
-
-
-@pytest.mark.parametrize(
-    ("new", "expected"),
-    [
-        (service("db", FOLDER), "refused"),
-        (service("db", replace(mount(), target="/dta")), "refused"),
-        (service("db", replace(mount(), target="/files"), env=("VERSION=2",)), "refused"),
-        (service("db", replace(mount(), target="/files"), image="other"), "warned"),
-        (service("db", replace(NFS, source="other")), "refused"),
-        (service("db", Mount(MountType.TMPFS, "", "/data")), "refused"),
-    ],
-)
-def test_program_must_find_its_volume_at_the_same_path(cluster, new, expected):
-    cluster.deploy(service("db", mount()))
-    assert outcome(judge(cluster, "hidden", new)) == expected
-    assert not judge(cluster, "hidden", new, left_data=["data"])
-
-
-NO_VOLUME = Mount(MountType.TMPFS, "", "/tmp")
-
-
-@pytest.mark.parametrize("other", [FOLDER, replace(mount(), target="/dta"), NO_VOLUME])
-def test_removed_stack_must_find_its_volume_at_the_same_path(cluster, other):
-    new = service("db", other)
-    cluster.deploy(service("db", mount()))
-    cluster.write(lambda tx: remove_service(tx, "db"))
-    assert outcome(judge(cluster, "hidden", new, deployment=Deployment("shop"))) == "refused"
-
-
-def test_volume_that_was_dropped_before_a_removal_is_not_missed(cluster):
-    cluster.update(cluster.deploy(service("db", mount())).id, service("db", NO_VOLUME))
-    cluster.follow()
-    cluster.write(lambda tx: remove_service(tx, "db"))
-    assert not judge(cluster, "hidden", service("db", NO_VOLUME), deployment=Deployment("shop"))
-
-
-def test_renamed_build_must_find_its_volume_at_the_same_path(cluster):
-    cluster.deploy(service("web", mount(), image="pyswarm.invalid/shop/web"))
-    renamed = service("app", replace(mount(), target="/dta"), image="pyswarm.invalid/shop/app")
-    assert outcome(judge(cluster, "hidden", renamed, removed=["web"])) == "refused"
-
-
-def test_only_a_rollback_or_another_program_may_drop_a_volume(cluster):
-    cluster.deploy(service("db", mount()))
-    dropped = service("db", NO_VOLUME)
-    assert outcome(judge(cluster, "hidden", dropped)) == "refused"
-    assert outcome(judge(cluster, "hidden", dropped, is_rollback=True)) == "warned"
-    proxy = service("db", NO_VOLUME, image="proxy")
-    assert outcome(judge(cluster, "hidden", proxy)) == "warned"
-
-
 @pytest.mark.parametrize("source", [mount(), mount(sharing="all"), FOLDER])
 @pytest.mark.parametrize("image", ["postgres:17", "own"])
 def test_run_cannot_write_to_the_files_of_a_running_database(cluster, source, image):
@@ -246,32 +129,11 @@ def test_run_cannot_write_to_the_files_of_a_running_database(cluster, source, im
             writable(service("db", data, image=image, args=args))
 
 
-def test_correction_of_a_database_s_path_is_no_change_of_its_directory(cluster):
-    cluster.deploy(postgres("17", "/dta"))
-    assert not judge(cluster, "hidden", postgres("17", "/data"))
-
-
-def test_mount_and_data_directory_may_move_together(cluster):
-    cluster.deploy(service("db", mount(), image="redis"))
-    moved = service("db", replace(mount(), target="/redis"), image="redis", args=("--dir", "/redis"))
-    assert not judge(cluster, "hidden", moved)
-
-
 def test_database_on_one_node_does_not_become_global(cluster):
     spec = postgres("17", "/data")
     cluster.deploy(spec)
     cluster.write(lambda tx: remove_service(tx, "db"))
     assert outcome(judge(cluster, "split", replace(spec, mode=ServiceMode.GLOBAL))) == "refused"
-
-
-def test_two_kinds_of_databases_cannot_swap_their_volumes(cluster):
-    def specs(of_postgres, of_redis):
-        db = service("db", replace(mount(of_postgres), target=OLD_LAYOUT.target), image="postgres:17")
-        return db, service("cache", replace(mount(of_redis), target="/data"), image="redis")
-
-    for spec in specs("one", "two"):
-        cluster.deploy(spec)
-    assert [bool(hazard.refusal) for hazard in judge(cluster, "hidden", *specs("two", "one"))] == [True, True]
 
 
 def test_volume_with_local_data_gets_no_driver_options(cluster):
@@ -311,41 +173,6 @@ def test_label_allows_no_second_server(cluster):
     assert outcome(judge(cluster, "second-writer", service("copy", shared, image="postgres:17"))) == "refused"
 
 
-@pytest.mark.parametrize(
-    ("new", "expected"),
-    [
-        (postgres("17", "/data", "/var/lib/postgresql/data/pgdata"), "refused"),
-        (postgres("17", "/data"), "silent"),
-    ],
-)
-def test_renamed_postgres_must_find_its_data(cluster, new, expected):
-    cluster.deploy(postgres("17", "/data"))
-    assert outcome(judge(cluster, "hidden", replace(new, name="pg"), removed=["db"])) == expected
-
-
-@pytest.mark.parametrize(("target", "expected"), [("", "refused"), ("/dat", "refused"), ("/data", "silent")])
-def test_postgres_must_find_its_data_after_its_removal(cluster, target, expected):
-    cluster.deploy(postgres("17", "/data"))
-    cluster.write(lambda tx: remove_service(tx, "db"))
-    assert outcome(judge(cluster, "hidden", postgres("17", target))) == expected
-
-
-@pytest.mark.parametrize(
-    "replacement",
-    [
-        mount("uploads"),
-        Mount(MountType.TMPFS),
-        replace(mount("shop.data"), volume=VolumeOptions(labels={PROJECT_PATH: "./data"})),
-    ],
-    ids=["another program's volume", "tmpfs", "a project's folder"],
-)
-def test_database_gets_no_mount_without_a_database_in_place_of_its_volume(cluster, replacement):
-    cluster.deploy(postgres("17", "/data"))
-    cluster.deploy(service("web", mount("uploads")))
-    changed = service("db", replace(replacement, target=OLD_LAYOUT.target), image="postgres:17")
-    assert outcome(judge(cluster, "hidden", changed)) == "refused"
-
-
 def test_folder_with_a_home_counts_like_a_volume(cluster):
     cluster.deploy(service("db", FOLDER))
     home = HostPath("p", spec=HostPathSpec("/srv/data"), node_id="a", hostname="a", is_home=True)
@@ -357,28 +184,6 @@ def test_folder_with_a_home_counts_like_a_volume(cluster):
     assert not judge(cluster, "second-writer", renamed, deployment=Deployment("shop", is_safe=True), removed=["db"])
     assert judge(cluster, "hidden", adopted_paths={"/srv/data": cluster.node("b")})
     assert not judge(cluster, "hidden", adopted_paths={"/srv/data": cluster.node("a")})
-
-
-@pytest.mark.parametrize(
-    ("mounts", "text"),
-    [
-        ([FOLDER], "volume data is no longer mounted by db"),
-        ([SUBPATH], "change of the subpath"),
-        ([mount(), replace(mount("log"), target="/data/wal")], "at /data/wal hides"),
-    ],
-)
-def test_changed_mount_hides_data(cluster, mounts, text):
-    cluster.deploy(service("db"))
-    (hazard,) = judge(cluster, "hidden", service("db", *mounts))
-    assert text in hazard.message
-    assert not judge(cluster, "hidden", service("db", replace(mount(), target="/data/"), mount("database")))
-
-
-def test_service_that_returns_with_another_volume_is_told_of_its_old_one(cluster):
-    db = cluster.deploy(service("db"))
-    cluster.write(lambda tx: tx.delete(type(db), db.id))
-    assert judge(cluster, "hidden", service("db", mount("new")))
-    assert not judge(cluster, "hidden", service("db"))
 
 
 def test_scaling_down_names_the_volumes_of_the_removed_slots(cluster):
@@ -514,22 +319,6 @@ def test_database_that_has_several_replicas_may_keep_them(cluster, replicas, exp
     spec = service("db", replace(mount(), target="/data/db"), replicas=3)
     cluster.deploy(spec)
     assert outcome(judge(cluster, "second-writer", replace(spec, replicas=replicas))) == expected
-
-
-def test_volume_with_data_is_not_called_empty(cluster):
-    cluster.deploy(service("db"))
-    cluster.deploy(service("other", mount("full")))
-    (hazard,) = judge(cluster, "hidden", service("db", replace(mount("full"), target="/data")))
-    assert "empty" not in hazard.message
-
-
-@pytest.mark.parametrize(
-    ("new", "expected"),
-    [(replace(mount("new"), target="/data"), "refused"), (mount(), "silent"), (mount("new"), "silent")],
-)
-def test_service_that_is_renamed_with_its_volume_must_not_start_empty(cluster, new, expected):
-    cluster.deploy(service("db", mount()))
-    assert outcome(judge(cluster, "hidden", service("pg", new), removed=["db"])) == expected
 
 
 def test_scaling_a_crashing_service_to_0_warns_of_its_logs(cluster):

@@ -2,6 +2,7 @@
 
 import sys
 import time
+from collections.abc import Mapping
 from contextlib import ExitStack
 
 import click
@@ -16,8 +17,9 @@ from pyswarm.cli.task.standard_input import has_unread_input, is_redirected
 from pyswarm.cli.task.terminal import exchange, on_terminal, terminal_size
 from pyswarm.client.connection import ApiPath, Client, path_to, running_tasks_path
 from pyswarm.client.default_shell import SHELL
-from pyswarm.client.errors import unless_not_found
+from pyswarm.client.errors import CONFLICT, ApiError, unless_not_found
 from pyswarm.client.lookups import full_name_of
+from pyswarm.client.retry import INTERVAL, SHORT_TIMEOUT
 from pyswarm.common import api
 
 _UNKNOWN = 255
@@ -69,13 +71,25 @@ def execute(client: Client, /, target: str, arguments: tuple[str, ...], **given:
     }
     if attached and given["tty"] and sys.stdin.isatty():
         options["ConsoleSize"] = terminal_size()
-    exec_id = client.post(
-        ApiPath[api.Identified](f"{path_to('/containers', container_of(client, target))}/exec"), options
-    )["Id"]
+    exec_id = _create(client, container_of(client, target), options)
     if not attached:
         client.post(f"/exec/{exec_id}/start", {"Detach": True, "Tty": given["tty"]})
         return 0
     return _run(client, exec_id, given["tty"], given["interactive"])
+
+
+def _create(client: Client, container: str, options: Mapping[str, object]) -> str:
+    """Return the id of the new command. Wait while the container is paused, as during a backup."""
+    path, end = path_to("/containers", container), time.monotonic() + SHORT_TIMEOUT
+    while True:
+        try:
+            return client.post(ApiPath[api.Identified](f"{path}/exec"), options)["Id"]
+        except ApiError as error:
+            if error.status != CONFLICT or time.monotonic() > end:
+                raise
+            if not client.get(ApiPath[api.ContainerDetails](f"{path}/json"))["State"]["Running"]:
+                raise
+        time.sleep(INTERVAL)
 
 
 def _run(client: Client, exec_id: str, has_terminal: bool, is_interactive: bool) -> int:

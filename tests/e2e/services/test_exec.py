@@ -78,6 +78,18 @@ def test_command_runs_in_a_container_on_another_node(cluster: Cluster) -> None:
     assert b"This node is not a swarm manager" in refused.stderr
 
 
+def test_command_waits_for_the_end_of_a_pause(cluster: Cluster) -> None:
+    w1, (container,) = cluster.host("w1"), cluster.containers("w1")
+    w1.run("docker", "pause", container)
+    try:
+        session = Session(cluster, "m1", "echo", "done")
+        with pytest.raises(subprocess.TimeoutExpired):
+            session.process.wait(5)
+    finally:
+        w1.run("docker", "unpause", container)
+    assert session.process.communicate() == (b"done\n", b"")
+
+
 def test_daemon_logs_the_user_and_the_program_but_not_what_was_typed(cluster: Cluster) -> None:
     secret, file = b"correct-horse", cluster.host("m1").path("/var/log/pyswarm.log")
     before = file.stat().st_size

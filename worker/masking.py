@@ -11,6 +11,8 @@ from core.model.task import Task
 _QUOTED = r"""(?<=["'`=,]){}(?![\w/-]|\.\w)"""
 """Matches a value after a quote, or in a list of options."""
 _ANYWHERE = r"(?<![\w./-]){}(?![\w/-]|\.\w)"
+_LOCAL_PATH = re.compile(r"(/[\w.-]+)+/?")
+"""A disk or folder of the node. It has no password, and errors about it must name it."""
 
 
 def masked_error(text: str, task: Task) -> str:
@@ -81,6 +83,8 @@ def _options(spec: TaskSpec) -> dict[str, str]:
     names: dict[str, str] = {}
     for options in _option_sets(spec):
         for key, value in options.items():
+            if key == "device" and _LOCAL_PATH.fullmatch(value):
+                continue
             inner = (item.split("=", 1)[-1] for item in value.split(","))
             names |= dict.fromkeys((value, *inner), f"(option {key})")
     return names

@@ -44,7 +44,7 @@ def _changed_mounts(view: View, proposal: Proposal, old: Service, new: Service) 
             place = listed(mount.hosts) if mount.is_local else "the storage behind it"
             message = _no_longer_mounted(str(mount), name, place) + _rename_advice(mount, new_mounts)
             is_refused = mount.writes and _starts_without_data(view, proposal, mount, old, new)
-            yield Hazard(HazardCode.HIDDEN, message, _refusal(mount, old, new) if is_refused else "")
+            yield Hazard(HazardCode.HIDDEN, message, _refusal(view, mount, old, new) if is_refused else "")
 
 
 def _starts_without_data(view: View, proposal: Proposal, lost: DataMount, old: Service, new: Service) -> bool:
@@ -61,9 +61,9 @@ def _starts_without_data(view: View, proposal: Proposal, lost: DataMount, old: S
     return not proposal.is_rollback and not all(is_same_program(user.spec, new.spec) for user in others)
 
 
-def _refusal(lost: DataMount, old: Service, new: Service) -> str:
+def _refusal(view: View, lost: DataMount, old: Service, new: Service) -> str:
     """Return the refusal, unless the client decides: it checks the volumes of a project's folders."""
-    has_successor = lost.target in mount_targets(new.spec.task.container)
+    has_successor = any(mount.target == lost.target for mount in data_mounts(view, new))
     is_left_to_client = _is_of_project(old, lost.target) and (_is_of_project(new, lost.target) or not has_successor)
     return "" if is_left_to_client else LEAVE_DATA.format(lost.name)
 
@@ -156,7 +156,7 @@ def renamed_with_volumes(view: View, proposal: Proposal) -> Iterator[Hazard]:
         for mount, new in product(left, added):
             if advice := _rename_advice(mount, data_mounts(view, new)):
                 cause = f"{new.spec.name} does not get {mount} of the removed service {removed.spec.name}"
-                yield Hazard(HazardCode.HIDDEN, cause + advice, _refusal(mount, removed, new))
+                yield Hazard(HazardCode.HIDDEN, cause + advice, _refusal(view, mount, removed, new))
 
 
 def renamed_after_removal(view: View, proposal: Proposal) -> Iterator[Hazard]:

@@ -149,6 +149,12 @@ def convert_while_the_leader_is_lost_and_a_node_is_down(cluster: Cluster, server
 def check_that_the_returning_node_is_converted(cluster: Cluster) -> None:
     cluster.dev("poweron", "w1")
     cluster.wait_ready(4)
+
+    def is_reported() -> bool:
+        reported = task_containers(cluster, "server", 4)[-1]
+        return any(running.startswith(reported.id) for running in cluster.containers("w1"))
+
+    wait_for("the managers know the task that w1 runs after its boot", is_reported)
     m1, *_, w1 = task_containers(cluster, "server", 4)
     with captured(w1.host) as capture, stream(m1, w1, FULL_DATAGRAM), echoes(w1, address_of(m1)) as connection:
         connection.check_goes_on()

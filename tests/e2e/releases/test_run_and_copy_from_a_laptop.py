@@ -110,7 +110,7 @@ def test_signal_reaches_the_command(laptop: Laptop, name: str) -> None:
 @both
 def test_errors_say_why_the_command_has_not_run(cluster: Cluster, laptop: Laptop, name: str) -> None:
     missing = laptop.run("stack", "run", f"shop_{name}", "no-such-program")
-    assert (missing.exit, "no-such-program" in missing.stderr) == (127, True), missing
+    assert (missing.exit, "not found in $PATH" in missing.stderr) == (127, True), missing
     second_writer = laptop.run("stack", "run", f"shop_{name}")
     assert (second_writer.exit, "allows one writer" in second_writer.stderr) == (125, True), second_writer
     wait_until_gone(cluster, name)
@@ -147,7 +147,8 @@ def test_build_runs_the_new_code_and_changes_no_service(cluster: Cluster, laptop
     (tmp_path / "compose.yaml").write_text("name: shop\n" + compose_file(HOSTS).replace("image: busybox", "build: ."))
     before = cluster.api("m1").get("/services")
     for name in HOSTS:
-        done = laptop.pyswarm("stack", "run", "--build", "--builder=node", name, "cat", "/version", cwd=tmp_path)
+        flags = ("--build", "--builder=node", "--compose-file=compose.yaml")  # the release has read standard input
+        done = laptop.pyswarm("stack", "run", *flags, name, "cat", "/version", cwd=tmp_path)
         assert done.stdout == "new\n"
     assert cluster.api("m1").get("/services") == before
 

@@ -9,6 +9,7 @@ from manager.finding import Code, Finding, Severity
 from manager.orchestrator.start_conditions import has_completed
 from manager.rules.bindings import bindings_of, size_of
 from manager.rules.data import data_mounts, unbound_data
+from manager.rules.members import quorum_of
 from manager.rules.releases import services_of
 from manager.rules.sidecars import is_sidecar
 from manager.rules.stopped import is_stopped
@@ -30,8 +31,12 @@ def replaced_volumes(view: View, service: Service) -> tuple[str, ...]:
 
 def _replacements(view: View, service: Service) -> Iterator[tuple[str, int]]:
     """Yield the names of the service's volumes and adopted folders, each with when (ns) it last got other data."""
-    for volume in _volumes_of(view, service):
-        yield volume.spec.name, max(volume.restored_at, volume.replaced_at)
+    times = [(volume, max(volume.restored_at, volume.replaced_at)) for volume in _volumes_of(view, service)]
+    if quorum_of(service) and times:  # a member copies the others' data, which is lost only with the last of them
+        slots = {volume.slot for volume, _ in times}
+        lost_at = min(max(at for volume, at in times if volume.slot == slot) for slot in slots)
+        times = [(volume, min(at, lost_at)) for volume, at in times]
+    yield from ((volume.spec.name, at) for volume, at in times)
     for mount in data_mounts(view, service):
         path = view.named(HostPath, mount.name)
         if path is not None and path.spec.node:  # an adoption creates the object anew

@@ -13,6 +13,7 @@ from manager.orchestrator.start_conditions import has_completed
 from manager.rules.releases import changed_services, newest_release
 from manager.rules.tasks import is_dead, is_live
 from manager.server.recovery import recover, with_first_node
+from manager.storage.migrations import _replacements
 from tests.support.memory.releases import migration, request_for, server, submit
 from tests.support.memory.stage import make_node
 from tests.support.memory.volume_cluster import VolumeCluster, mount, using
@@ -117,3 +118,16 @@ def test_recovery_of_the_cluster_repeats_only_a_migration_whose_volume_it_restor
     stack.change_leader()
     migrate = stack.named("migrate")
     assert bool(migrate.wait_reason) == (not has_completed(stack.store, migrate)) == runs_again
+
+
+def test_replicated_data_is_replaced_only_with_its_last_member():
+    cluster = VolumeCluster()
+    own = replace(mount("data-{{.Task.Slot}}"), target="/data")
+    service = cluster.deploy(replace(using(own, replicas=2), labels={"pyswarm.quorum": "1"}))
+
+    def replace_data(name, at):
+        cluster.write(lambda tx: tx.change(cluster.volume(name), replaced_at=at))
+        return dict(_replacements(cluster.store, service))
+
+    assert replace_data("data-1", 5) == {"data-1": 0, "data-2": 0}
+    assert replace_data("data-2", 9) == {"data-1": 5, "data-2": 5}

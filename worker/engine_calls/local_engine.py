@@ -69,7 +69,7 @@ class LocalEngine:
                 yield response
 
     async def inspect(self, path: str, seconds: float) -> dict[str, Any]:
-        """Return the description at `path`; empty if there is none. Raise EngineGone after `seconds` at the latest."""
+        """Return the description at `path`; empty if there is none. Raise EngineGone at the timeout `seconds`."""
         if not await self.is_served():
             raise EngineGone(self.url)
         try:

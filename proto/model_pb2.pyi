@@ -4729,6 +4729,7 @@ class VolumeCommand(_message.Message):
     NODE_IS_OFF_FIELD_NUMBER: _builtins.int
     FORCE_FIELD_NUMBER: _builtins.int
     ALONE_FIELD_NUMBER: _builtins.int
+    REPLACES_FIELD_NUMBER: _builtins.int
     action: _builtins.int
     name: _builtins.str
     node: _builtins.str
@@ -4739,6 +4740,7 @@ class VolumeCommand(_message.Message):
     node_is_off: _builtins.bool
     force: _builtins.bool
     alone: _builtins.bool
+    replaces: _builtins.bool
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
@@ -4758,10 +4760,11 @@ class VolumeCommand(_message.Message):
         node_is_off: _builtins.bool = ...,
         force: _builtins.bool = ...,
         alone: _builtins.bool = ...,
+        replaces: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "alone", b"alone", "copy_id", b"copy_id", "force", b"force", "labels", b"labels", "name", b"name", "new_name", b"new_name", "node", b"node", "node_is_off", b"node_is_off", "removed_labels", b"removed_labels", "snapshot", b"snapshot", "target", b"target"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "alone", b"alone", "copy_id", b"copy_id", "force", b"force", "labels", b"labels", "name", b"name", "new_name", b"new_name", "node", b"node", "node_is_off", b"node_is_off", "removed_labels", b"removed_labels", "replaces", b"replaces", "snapshot", b"snapshot", "target", b"target"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -6328,6 +6331,7 @@ class ReleaseOptions(_message.Message):
     ACCEPTS_ERRORS_FIELD_NUMBER: _builtins.int
     INPUTS_FIELD_NUMBER: _builtins.int
     IS_STRICT_FIELD_NUMBER: _builtins.int
+    IMAGES_FROM_FIELD_NUMBER: _builtins.int
     is_safe: _builtins.bool
     revert: _builtins.str
     timeout: _builtins.int
@@ -6341,6 +6345,7 @@ class ReleaseOptions(_message.Message):
     is_restart: _builtins.bool
     accepts_errors: _builtins.bool
     is_strict: _builtins.bool
+    images_from: _builtins.str
     @_builtins.property
     def keep_paused(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -6369,10 +6374,11 @@ class ReleaseOptions(_message.Message):
         accepts_errors: _builtins.bool = ...,
         inputs: Global___ReleaseInputs | None = ...,
         is_strict: _builtins.bool = ...,
+        images_from: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["inputs", b"inputs", "origin", b"origin"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_errors", b"accepts_errors", "by", b"by", "client_host", b"client_host", "client_user", b"client_user", "commit", b"commit", "commit_time", b"commit_time", "inputs", b"inputs", "is_dirty", b"is_dirty", "is_restart", b"is_restart", "is_safe", b"is_safe", "is_strict", b"is_strict", "keep_paused", b"keep_paused", "may_stop_first", b"may_stop_first", "message", b"message", "origin", b"origin", "revert", b"revert", "timeout", b"timeout"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_errors", b"accepts_errors", "by", b"by", "client_host", b"client_host", "client_user", b"client_user", "commit", b"commit", "commit_time", b"commit_time", "images_from", b"images_from", "inputs", b"inputs", "is_dirty", b"is_dirty", "is_restart", b"is_restart", "is_safe", b"is_safe", "is_strict", b"is_strict", "keep_paused", b"keep_paused", "may_stop_first", b"may_stop_first", "message", b"message", "origin", b"origin", "revert", b"revert", "timeout", b"timeout"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -6743,6 +6749,7 @@ class Release(_message.Message):
     BACKUPS_FIELD_NUMBER: _builtins.int
     WATCH_FIELD_NUMBER: _builtins.int
     REMOVED_FIELD_NUMBER: _builtins.int
+    RESTORES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     stack: _builtins.str
     number: _builtins.int
@@ -6755,6 +6762,7 @@ class Release(_message.Message):
     previous: _builtins.int
     ended_at: _builtins.int
     undoes: _builtins.int
+    restores: _builtins.int
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -6805,10 +6813,11 @@ class Release(_message.Message):
         backups: _abc.Iterable[Global___ReleaseBackup] | None = ...,
         watch: Global___ReleaseWatch | None = ...,
         removed: _abc.Iterable[Global___RemovedService] | None = ...,
+        restores: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "expiry", b"expiry", "meta", b"meta", "options", b"options", "revert_cause", b"revert_cause", "watch", b"watch"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backups", b"backups", "cause", b"cause", "earlier_pins", b"earlier_pins", "ended_at", b"ended_at", "expiry", b"expiry", "has_specs", b"has_specs", "id", b"id", "is_rollback", b"is_rollback", "meta", b"meta", "number", b"number", "objects", b"objects", "options", b"options", "pins", b"pins", "previous", b"previous", "removed", b"removed", "revert_cause", b"revert_cause", "rollback_to", b"rollback_to", "services", b"services", "specs", b"specs", "stack", b"stack", "state", b"state", "undoes", b"undoes", "watch", b"watch"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backups", b"backups", "cause", b"cause", "earlier_pins", b"earlier_pins", "ended_at", b"ended_at", "expiry", b"expiry", "has_specs", b"has_specs", "id", b"id", "is_rollback", b"is_rollback", "meta", b"meta", "number", b"number", "objects", b"objects", "options", b"options", "pins", b"pins", "previous", b"previous", "removed", b"removed", "restores", b"restores", "revert_cause", b"revert_cause", "rollback_to", b"rollback_to", "services", b"services", "specs", b"specs", "stack", b"stack", "state", b"state", "undoes", b"undoes", "watch", b"watch"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -65,6 +65,8 @@ class ReleaseOptions:
     inputs: ReleaseInputs | None = None
     is_strict: bool = False
     """Whether the release fails if it would be kept although paths became worse."""
+    images_from: str = ""
+    """For a promotion: the `Release.name` of the other stack's release. The commit is then that release's."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -311,6 +313,8 @@ class Release:
     """Set under the policy `safe`."""
     removed: tuple[RemovedService, ...] = ()
     """The services that were removed while this was the stack's newest release."""
+    restores: int = 0
+    """The number of the release to which a rollback returns, if that is known."""
 
     @property
     def name(self) -> str:

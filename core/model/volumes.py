@@ -259,3 +259,5 @@ class VolumeCommand:
     force: bool = False
     alone: bool = False
     """For RESTORE and ADOPT: leave the volumes unchanged that were copied or set aside with this one."""
+    replaces: bool = False
+    """For RESTORE: the volume `new_name` may exist. Its data is then set aside."""

@@ -79,7 +79,7 @@ FIELDS: dict[type, Fields] = {
     model.ImageSpec: Fields("digest blobs platforms", "name labels"),
     model.Blob: Fields("digest size media_type"),
     model.VolumeCommand: Fields(
-        "action copy_id removed_labels snapshot node_is_off force alone", "name new_name node labels target"
+        "action copy_id removed_labels snapshot node_is_off force alone replaces", "name new_name node labels target"
     ),
 }
 

@@ -40,7 +40,7 @@ async def test_stack_page_lists_releases_cancels_one_and_rolls_back(page: Page, 
     await expect(page.locator("tbody tr", has_text="3 reverted")).to_contain_text("was cancelled by")
     assert image() == "app:2"
     await press(page, "Roll back")
-    await expect(page.locator("tbody tr", has_text="4 succeeded")).to_contain_text("Rollback to before release 2")
+    await expect(page.locator("tbody tr", has_text="4 succeeded")).to_contain_text("Rollback to release 1")
     assert image() == "app:1"
 
 

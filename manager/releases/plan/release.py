@@ -7,7 +7,16 @@ from typing import NamedTuple
 
 from core.docker.images import images_of
 from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, ServiceRefused
-from core.model import DependencyCondition, Release, ReleasedService, ReleaseRequest, ReleaseWatch, Service, ServiceSpec
+from core.model import (
+    DependencyCondition,
+    Release,
+    ReleasedService,
+    ReleaseOptions,
+    ReleaseRequest,
+    ReleaseWatch,
+    Service,
+    ServiceSpec,
+)
 from core.model.container import ConfigReference, SecretReference
 from core.model.secrets_and_configs import key_of, name_of, noun_of, references_of, referring_to
 from core.settings.labels import STACK
@@ -75,10 +84,16 @@ def plan_release(view: View, request: ReleaseRequest, memory: MemoryUse) -> Rele
     if request.options.is_safe:
         watch = ReleaseWatch()
         changed = with_removal_times(view, changed, services, plan.wanted)
+    options = replace(request.options, may_stop_first=_without_order(request, goal, versions, plan.wanted))
+    restores = goal.rollback_to or next((item.previous for item in releases if item.number == goal.undoes), 0)
+    if request.is_rollback:
+        options = _with_commit_of_first(options, (item for item in releases if item.number == restores))
+    elif options.is_restart:
+        options = _with_commit_of_first(options, (item for item in releases if item.state != State.REVERTED))
     release = Release(
         stack=request.stack,
         number=releases[0].number + 1 if releases else 1,
-        options=replace(request.options, may_stop_first=_without_order(request, goal, versions, plan.wanted)),
+        options=options,
         services=(*in_order(view, changed, plan.wanted, request.options.is_safe), *plan.kept),
         specs=packed(Specs(plan.wanted, plan.earlier)),
         has_specs=True,
@@ -87,11 +102,17 @@ def plan_release(view: View, request: ReleaseRequest, memory: MemoryUse) -> Rele
         is_rollback=request.is_rollback,
         rollback_to=goal.rollback_to,
         undoes=goal.undoes,
+        restores=restores,
         previous=next((item.number for item in versions if item.state == State.SUCCEEDED), 0),
         backups=planned_backups(view, changed, plan.wanted, request.is_rollback),
         watch=watch,
     )
     return with_plans(view, release, memory) if watch is not None else release
+
+
+def _with_commit_of_first(options: ReleaseOptions, releases: Iterator[Release]) -> ReleaseOptions:
+    source = next(releases, Release()).options
+    return replace(options, commit=source.commit, commit_time=source.commit_time, is_dirty=source.is_dirty)
 
 
 def _without_order(

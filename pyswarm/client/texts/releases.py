@@ -43,14 +43,19 @@ def author_of(release: api.Release) -> str:
 
 
 def message_of(release: api.Release) -> str:
-    """Return the user's message in one line. A rollback or restart without one gets a description."""
-    default = "Restart" if release.get("IsRestart") else _rollback_of(release).capitalize()
-    return " ".join(release.get("Message", "").split()) or default
+    """Return the user's message in one line. That of a rollback or a promotion also names the source."""
+    source = _source_of(release)
+    parts = (source[:1].upper() + source[1:], " ".join(release.get("Message", "").split()))
+    return ": ".join(filter(None, parts)) or ("Restart" if release.get("IsRestart") else "")
 
 
-def _rollback_of(release: api.Release) -> str:
-    if release.get("RollbackTo"):
-        return f"rollback to release {release['RollbackTo']}"
+def _source_of(release: api.Release) -> str:
+    """Return from which release a rollback or a promotion comes; an empty string for other releases."""
+    if "ImagesFrom" in release:
+        stack, _, number = release["ImagesFrom"].rpartition("/")
+        return f"promotion of release {number} of {stack}"
+    if restored := release.get("Restores") or release.get("RollbackTo"):
+        return f"rollback to release {restored}"
     return f"rollback to before release {release['Undoes']}" if release.get("Undoes") else ""
 
 
@@ -58,7 +63,8 @@ def heading(release: api.Release) -> str:
     """Return a line like `Release 8 of shop, commit 3fa9c1d: 2 services change, 4 are unchanged`."""
     changed = len(changed_services(release))
     kept = sum(item["Action"] == Action.KEEP for item in release["Services"])
-    source = _rollback_of(release) or (commit_of(release) and f"commit {commit_of(release)}")
+    commit = commit_of(release) and f"commit {commit_of(release)}"
+    source = ", ".join(filter(None, (_source_of(release), commit)))
     verb = "restart" if release.get("IsRestart") else "change"
     counts = f"1 service {verb}s" if changed == 1 else f"{changed} services {verb}"
     counts += f", {kept} {'is' if kept == 1 else 'are'} unchanged" if kept else ""

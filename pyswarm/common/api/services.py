@@ -342,6 +342,10 @@ class Release(TypedDict):
     IsRestart: NotRequired[bool]
     RollbackTo: NotRequired[int]
     Undoes: NotRequired[int]
+    Restores: NotRequired[int]
+    """The number of the release to which a rollback returns."""
+    ImagesFrom: NotRequired[str]
+    """The release whose images a promotion has taken, as `STACK/NUMBER`."""
     Previous: NotRequired[int]
     Cause: NotRequired[ReleaseCause]
     RevertCause: NotRequired[ReleaseCause]

@@ -100,7 +100,7 @@ PURE_MODULES = {
     "worker/executor/native/volumes": "options",
     "worker/network": "attachments conntrack_timeouts fast_path firewall_requirements plan rules rulesets"
     " stale_connections state withdrawals",
-    "worker/network/peers": "data_path frames link steering tracker",
+    "worker/network/peers": "data_path frames link path_group steering tracker",
     "worker/network/dns": "container_settings rules zones",
     "worker/network/tunnel": "plan",
     "worker/router": "certificates config container counters holding layout streams",

@@ -101,15 +101,16 @@ class Device(NamedTuple):
 def response_table(devices: Iterable[Device], tasks: int) -> Table:
     """Return the table that sends probes back, and passes the other frames of this kind to the daemon."""
     hooks = {}
-    chains = {}
-    set_tasks = " ".join(_mask_statements(tasks))
+    # The mask changes with each task. In a chain of its own, that changes one rule instead of one for each network.
+    chains: dict[str, tuple[str, ...]] = {"set_tasks": (" ".join(_mask_statements(tasks)),)}
     for device in devices:
         chain = f"from_{device.name}"
         # The fast path runs first, so most packets of containers never get here.
         hooks[chain] = f'type filter hook ingress device "{device.name}" priority 10;'
-        fields = f"@nh,0,8 set {Kind.RESPONSE:#x} @nh,8,16 set {device.mtu} {set_tasks}"
+        fields = f"@nh,0,8 set {Kind.RESPONSE:#x} @nh,8,16 set {device.mtu}"
         chains[chain] = (
             f"ether type != {ETHERTYPE:#x} accept",
+            f"@nh,0,8 {Kind.PROBE:#x} jump set_tasks",
             f"@nh,0,8 {Kind.PROBE:#x} {fields} ether daddr set ether saddr fwd to {device.number}",
             f"ether daddr set {_TO_HOST}",
         )

@@ -6,6 +6,7 @@ Times are seconds for which this node has waited for responses. So a stall of it
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
+from core.clock import SECOND
 from worker.network.peers.frames import Frame, Kind
 
 PERIOD = 1.0
@@ -41,6 +42,8 @@ class Link:
     """The time since the last response."""
     unexplained: float = 0.0
     """The part of `silence` in which this node had a leader, which would have noticed that the other node is down."""
+    untested: float = 0.0
+    """The time in which this node has lost the probes or their responses itself."""
     responses: int = 0
     """The number of responses in a row."""
     only_small: float = 0.0
@@ -64,7 +67,10 @@ class Link:
             silence = self.silence + seconds
             is_reachable = self.is_reachable and silence < UNREACHABLE_AFTER
             unexplained = self.unexplained + seconds if has_leader else self.unexplained
-            return replace(link, is_reachable=is_reachable, silence=silence, unexplained=unexplained, responses=0)
+            in_a_row = self.responses if self._may_be_on_its_way(silence) else 0
+            return replace(
+                link, is_reachable=is_reachable, silence=silence, unexplained=unexplained, responses=in_a_row
+            )
         lacks_large = has_sent_large and not any(frame.is_large for frame in responses)
         return replace(
             link,
@@ -76,6 +82,14 @@ class Link:
             only_small=self.only_small + seconds if lacks_large else 0.0,
             round_trips=(*self.round_trips, responses[0].arrived_at - responses[0].sent_at)[-_ROUND_TRIPS:],
         )
+
+    def after_own_loss(self, seconds: float) -> Link:
+        """Return the link after `seconds` in which this node has lost the probe or its response itself."""
+        return replace(self, untested=self.untested + seconds)
+
+    def _may_be_on_its_way(self, waited: float) -> bool:
+        """Return whether the last response took longer than `waited` seconds."""
+        return waited < PERIOD and any(waited * SECOND < time for time in self.round_trips[-1:])
 
     def _counted(self, is_lost: bool) -> Link:
         losses = (self.losses << 1 | is_lost) % (1 << _WINDOW)
@@ -102,7 +116,8 @@ class Link:
 
     @property
     def is_unchecked(self) -> bool:
-        return not self.has_responded and not self.is_closed
+        """Whether a first result is still to be expected."""
+        return not self.has_responded and not self.is_closed and self.untested < FIRST_TIMEOUT
 
     @property
     def receives(self) -> bool:

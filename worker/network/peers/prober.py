@@ -3,13 +3,11 @@
 import asyncio
 import os
 import socket
-import struct
 import time
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import closing, suppress
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from contextlib import closing
 from typing import NamedTuple
 
-from core.clock import SECOND
 from core.logs import logger
 from core.model import tunnels
 from core.model.network import DataPathState, NetworkPeer, node_mac_address
@@ -19,16 +17,13 @@ from worker.network.peers import frames
 from worker.network.peers.data_path import DataPath, OwnEnd, far_nodes, judge
 from worker.network.peers.frames import Device, Frame, Kind
 from worker.network.peers.link import Link
+from worker.network.peers.path_group import Path
+from worker.network.peers.probe_socket import ProbeSocket
 from worker.network.peers.responder import Responder
 from worker.network.peers.steering import Unusable, alternatives, tasks_on
-from worker.network.peers.tracker import Path, Peers, Target
+from worker.network.peers.tracker import Peers, Target
 from worker.network.plan import devices_of, own_address, sending_device_name
 from worker.network.state import KnownNetwork, Networks, is_behind_nat
-
-_MOST_READ = 1000
-_SO_TIMESTAMPNS = 35
-"""Lets the kernel note when a frame arrives, because frames are read only at the end of a round."""
-_TIMESTAMP = struct.Struct("@ll")
 
 log = logger("worker.network")
 
@@ -81,7 +76,7 @@ class Prober:
     def unreachable(self) -> list[str]:
         """The addresses of the nodes whose tasks this node avoids, because it does not reach them."""
         targets = self._peers.targets.values()
-        avoided = (target for target in targets if target.task_ids and not self._peers.links[target.path].is_reachable)
+        avoided = (target for target in targets if target.task_ids and not self._peers.is_reachable(target.path))
         return sorted({target.address for target in avoided})
 
     def responding_partners(self) -> list[NetworkPeer]:
@@ -117,19 +112,25 @@ class Prober:
                 await asyncio.to_thread(self._responder.apply, *wanted)
 
     async def run(self) -> None:
-        kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK
-        with closing(socket.socket(socket.AF_PACKET, kind, socket.htons(frames.ETHERTYPE))) as sock:
-            sock.setsockopt(socket.SOL_SOCKET, _SO_TIMESTAMPNS, 1)
+        with closing(ProbeSocket()) as sock:
             while True:
                 await self._is_needed.wait()
                 self._update_mask()
-                await self.respond()
-                for target in self._peers.next_round():
-                    self._send(sock, target)
-                period = self._peers.period
-                await asyncio.sleep(period)
-                # The nominal time counts, so that a stall of this process causes no alarm.
-                self._finish_round(0.0 if self._awaits_set_up() else period, self._receive(sock))
+                # Looking up all devices is slow with many networks, and they change only in a set-up.
+                if self.is_setting_up or self._responses != (tuple(self._devices.values()), self._mask):
+                    await self.respond()
+                await self._run_round(sock)
+
+    async def _run_round(self, sock: ProbeSocket) -> None:
+        targets = self._peers.next_round()
+        unsent = {target.path for target in targets if not self._send(sock, target)}
+        period = self._peers.period
+        await asyncio.sleep(period)
+        received = sock.receive()
+        lost_here = unsent if received.is_complete else {target.path for target in targets}
+        # The nominal time counts, so that a stall of this process causes no alarm.
+        seconds = 0.0 if self._awaits_set_up() else period
+        self._finish_round(seconds, self._by_path(received.frames), lost_here)
 
     def _awaits_set_up(self) -> bool:
         """Return whether the networks are being set up, and no peer has responded yet. That is no loss."""
@@ -141,9 +142,10 @@ class Prober:
         if live_ids != self._live_ids:
             self._live_ids, self._mask = live_ids, frames.task_mask(live_ids)
 
-    def _finish_round(self, seconds: float, arrived: Mapping[Path, list[Frame]]) -> None:
+    def _finish_round(self, seconds: float, arrived: Mapping[Path, list[Frame]], lost_here: Collection[Path]) -> None:
         ended_before, self._ended = self._ended, self._find_ended()
-        if self._peers.finish_round(seconds, arrived, self._agent.has_leader()) or self._ended != ended_before:
+        has_changed = self._peers.finish_round(seconds, arrived, self._agent.has_leader(), lost_here)
+        if has_changed or self._ended != ended_before:
             before, self.unusable = self.unusable, self._peers.unusable() | self._ended
             if self.unusable != before:
                 log.info("the tasks that get no clients have changed", unreachable=", ".join(self.unreachable))
@@ -157,10 +159,11 @@ class Prober:
         has_ended = self._agent.has_ended
         return frozenset((network_id, task_id) for network_id, task_id in self._own_tasks if has_ended(task_id))
 
-    def _send(self, sock: socket.socket, target: Target) -> None:
+    def _send(self, sock: ProbeSocket, target: Target) -> bool:
+        """Send the frames of a round to the target. Return whether all have left this node."""
         device = self._devices.get(sending_device_name(self._networks[target.path.network_id]))
         if device is None:  # this is reported as the network's error
-            return
+            return False
         link = self._peers.links[target.path]
         probe = Frame(Kind.PROBE, target.source, self._tokens[target.path], sent_at=time.time_ns())
         contents = [probe.packed(target.destination)]
@@ -169,17 +172,18 @@ class Prober:
             contents.append(probe._replace(is_large=True).packed(target.destination, min(device.mtu, link.mtu)))
         if target.partner is not None and not link.is_reachable:
             contents.append(Frame(Kind.COMPLAINT, target.source).packed(target.destination))
-        for content in contents:
-            with suppress(OSError):  # the probe counts as lost
-                sock.sendto(content, (device.name, frames.ETHERTYPE))
+        try:
+            for content in contents:
+                sock.send(content, device.name)
+        except OSError:
+            return False
+        return True
 
-    def _receive(self, sock: socket.socket) -> dict[Path, list[Frame]]:
+    def _by_path(self, received: Iterable[Frame]) -> dict[Path, list[Frame]]:
         arrived: dict[Path, list[Frame]] = {}
-        with suppress(BlockingIOError):
-            for _ in range(_MOST_READ):
-                frame = _read_frame(sock)
-                if frame is not None and (path := self._path_of(frame)) is not None:
-                    arrived.setdefault(path, []).append(frame)
+        for frame in received:
+            if (path := self._path_of(frame)) is not None:
+                arrived.setdefault(path, []).append(frame)
         return arrived
 
     def _path_of(self, frame: Frame) -> Path | None:
@@ -209,12 +213,6 @@ class Prober:
             is_behind_nat=is_behind_nat(self._networks, self._node_id),
         )
         return judge(links, own)
-
-
-def _read_frame(sock: socket.socket) -> Frame | None:
-    data, ancillary, _, _ = sock.recvmsg(frames.SIZE, socket.CMSG_SPACE(_TIMESTAMP.size))
-    seconds, nanoseconds = _TIMESTAMP.unpack(ancillary[0][2])
-    return frames.parse(data, seconds * SECOND + nanoseconds)
 
 
 def _device_of(name: str, known: Device | None) -> Device | None:

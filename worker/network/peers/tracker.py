@@ -1,7 +1,7 @@
 """Chooses the probes of each round, and keeps their results."""
 
 from collections import deque
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import islice
 from typing import NamedTuple
@@ -9,20 +9,20 @@ from typing import NamedTuple
 from core.model.network import NetworkPeer, node_mac_address
 from worker.network.peers.frames import Frame, Kind, includes
 from worker.network.peers.link import FAST_PERIOD, PERIOD, Link
+from worker.network.peers.path_group import Path, PathGroup
 from worker.network.peers.steering import Unusable, alternatives
 from worker.network.plan import mac_of
 from worker.network.state import KnownNetwork, Networks
 
 NODES_IN_A_ROUND = 16
 """With more nodes, each is probed less often. A dead one then also has a smaller share of the clients."""
+PROBES_IN_DOUBT = 256
+"""The most probes of a round that all nodes in doubt share."""
+_SMALLEST_SAMPLE, _LARGEST_SAMPLE = 2, 32
+"""The share of one group of paths. It needs a path in doubt, and one that has worked."""
 HANDSHAKE_TIME = 3.0
 """Seconds until the first probe of an encrypted path. A handshake that it began too early would be refused, and the
 tunnel repeats it only after 5 s."""
-
-
-class Path(NamedTuple):
-    node_id: str
-    network_id: str
 
 
 class Target(NamedTuple):
@@ -50,13 +50,13 @@ class Peers:
         self._node_id = node_id
         self.targets: Mapping[Path, Target] = {}
         self.links: dict[Path, Link] = {}
-        self._paths: dict[str, deque[Path]] = {}
-        """The paths to each node, in the order of their next probes."""
+        self._groups: dict[str, dict[bool, PathGroup]] = {}
+        """By node id, and by whether the paths are encrypted."""
         self._nodes: deque[str] = deque()
         """In the order of their next probes."""
         self.partners: Mapping[Path, NetworkPeer] = {}
-        self._doubtful: set[str] = set()
-        """The nodes with a link in doubt."""
+        self._doubtful: list[PathGroup] = []
+        """The groups in doubt, the oldest first."""
         self._delays: dict[Path, float] = {}
         """The seconds until the first probes of new encrypted paths."""
         self._has_task: dict[str, bool] = {}
@@ -78,17 +78,31 @@ class Peers:
         self.links = {path: self.links.get(path) or Link() for path in self.targets}
         self.partners = {path: target.partner for path, target in self.targets.items() if target.partner is not None}
 
-        # Both orders are kept, because frequent changes would otherwise keep the last ones from their turn.
-        paths = [path for known in self._paths.values() for path in known if path in self.targets]
-        self._paths = {}
-        for path in (*new, *paths):
-            self._paths.setdefault(path.node_id, deque()).append(path)
-        nodes = dict.fromkeys((*self._nodes, *self._paths))
-        self._nodes = deque(node_id for node_id in nodes if node_id in self._paths)
-        self._doubtful &= self._paths.keys()
+        self._follow_groups()
+        # The order is kept, because frequent changes would otherwise keep the last nodes from their turn.
+        nodes = dict.fromkeys((*self._nodes, *self._groups))
+        self._nodes = deque(node_id for node_id in nodes if node_id in self._groups)
         task_ids = {task_id for target in self.targets.values() for task_id in target.task_ids}
         self._has_task = {task_id: self._has_task[task_id] for task_id in task_ids & self._has_task.keys()}
         self._masks = {}
+
+    def _follow_groups(self) -> None:
+        members: dict[tuple[str, bool], list[Path]] = {}
+        for path, target in self.targets.items():
+            members.setdefault((path.node_id, target.is_encrypted), []).append(path)
+        before, self._groups = self._groups, {}
+        for (node_id, is_encrypted), paths in members.items():
+            known = before.get(node_id, {})
+            # A conversion of the networks must not give a dead node its clients back.
+            link = next((group.link for group in known.values()), Link())
+            group = known.get(is_encrypted) or PathGroup(link)
+            group.follow(paths, self.links)
+            self._groups.setdefault(node_id, {})[is_encrypted] = group
+        current = {group for groups in self._groups.values() for group in groups.values()}
+        self._doubtful = [group for group in self._doubtful if group in current and group.is_in_doubt]
+
+    def _group_of(self, path: Path) -> PathGroup:
+        return self._groups[path.node_id][self.targets[path].is_encrypted]
 
     @property
     def period(self) -> float:
@@ -96,42 +110,74 @@ class Peers:
         return FAST_PERIOD if self._doubtful or (is_checking and self._has_leader) else PERIOD
 
     def next_round(self) -> list[Target]:
-        """Return the partners, all paths to nodes in doubt, and one path to each of the nodes whose turn it is."""
+        """Return the partners, a sample of each group in doubt, and a path to each of the nodes whose turn it is."""
         paths = list(self.partners)
-        for node_id in sorted(self._doubtful):
-            paths += self._paths[node_id]
+        sampled = self._doubtful[: PROBES_IN_DOUBT // _SMALLEST_SAMPLE]
+        for group in sampled:
+            paths += group.next_sample(min(PROBES_IN_DOUBT // len(sampled), _LARGEST_SAMPLE))
         for node_id in islice(self._nodes, NODES_IN_A_ROUND):
-            paths.append(self._paths[node_id][0])
-            self._paths[node_id].rotate(-1)
+            for group in self._groups[node_id].values():
+                if group not in sampled:
+                    paths += group.next_turn()
         self._nodes.rotate(-NODES_IN_A_ROUND)
         self._round = [path for path in dict.fromkeys(paths) if path not in self._delays]
         return [self.targets[path] for path in self._round]
 
-    def finish_round(self, seconds: float, arrived: Mapping[Path, Sequence[Frame]], has_leader: bool = True) -> bool:
-        """Record the frames that have arrived within `seconds`. Return whether `unusable` may have changed."""
+    def finish_round(
+        self,
+        seconds: float,
+        arrived: Mapping[Path, Sequence[Frame]],
+        has_leader: bool = True,
+        lost_here: Collection[Path] = (),
+    ) -> bool:
+        """Record the frames that have arrived within `seconds`. Return whether `unusable` may have changed.
+
+        `lost_here` has the paths of which this node may have lost a frame itself. Their silence proves nothing.
+        """
         self._delays = {path: left - seconds for path, left in self._delays.items() if left > seconds}
         if has_leader != self._has_leader:
             self._has_leader, self._masks = has_leader, {}
-        has_changed = False
-        self._doubtful = set()
+        probed: dict[PathGroup, dict[Path, Sequence[Frame]]] = {}
         for path in filter(self.links.__contains__, self._round):
             frames = arrived.get(path, ())
+            if path in lost_here and not _responses_in(frames):
+                self.links[path] = self.links[path].after_own_loss(seconds)
+            else:
+                probed.setdefault(self._group_of(path), {})[path] = frames
+        changes = [self._record_group(group, seconds, results, lost_here) for group, results in probed.items()]
+        self._doubtful = [group for group in dict.fromkeys((*self._doubtful, *probed)) if group.is_in_doubt]
+        return any(changes)
+
+    def _record_group(
+        self, group: PathGroup, seconds: float, results: Mapping[Path, Sequence[Frame]], lost_here: Collection[Path]
+    ) -> bool:
+        """Record what has arrived on the probed paths of a group. Return whether `unusable` may have changed."""
+        was_reachable = group.link.is_reachable
+        responses = {path: found for path, frames in results.items() if (found := _responses_in(frames))}
+        group.record_round(seconds, responses)
+        has_changed = group.link.is_reachable != was_reachable
+        is_dead = not responses and not group.link.is_reachable
+        for path, frames in results.items():
             before = self.links[path]
-            has_sent_large = self.targets[path].checks_mtu and before.has_responded
-            link = self.links[path] = before.after(seconds, frames, has_sent_large, has_leader)
-            if link.is_in_doubt:
-                self._doubtful.add(path.node_id)
+            if is_dead and before.is_reachable and path not in self.partners:
+                # The node explains the silence. So the path returns with the node, and needs no probes of its own.
+                link = replace(before, silence=0.0)
+            else:
+                has_sent_large = self.targets[path].checks_mtu and before.has_responded and path not in lost_here
+                link = before.after(seconds, frames, has_sent_large, self._has_leader)
+            self.links[path] = link
+            group.record_link(path, before, link)
             has_changed |= link.is_reachable != before.is_reachable
-            has_changed |= self._record_tasks(path.node_id, frames)
+        for path, frames in responses.items():
+            has_changed |= self._record_tasks(path.node_id, frames[-1].tasks)
         return has_changed
 
-    def _record_tasks(self, node_id: str, frames: Sequence[Frame]) -> bool:
+    def _record_tasks(self, node_id: str, mask: int) -> bool:
         """Record which tasks the node's response includes. Return whether this may have changed."""
-        masks = [frame.tasks for frame in frames if frame.kind is Kind.RESPONSE]
-        if not masks or masks[-1] == self._masks.get(node_id):
+        if mask == self._masks.get(node_id):
             return False
-        mask = self._masks[node_id] = masks[-1]
-        for path in self._paths[node_id]:
+        self._masks[node_id] = mask
+        for path in (path for group in self._groups[node_id].values() for path in group.paths):
             for task_id in self.targets[path].task_ids:
                 is_included = includes(mask, task_id)
                 # A leader may tell this node of a new task before the task's own node shows it.
@@ -139,14 +185,21 @@ class Peers:
                     self._has_task[task_id] = is_included
         return True
 
+    def is_reachable(self, path: Path) -> bool:
+        return self.links[path].is_reachable and self._group_of(path).link.is_reachable
+
     def unusable(self) -> Unusable:
         found = set()
         for path, target in self.targets.items():
-            is_reachable = self.links[path].is_reachable
+            is_reachable = self.is_reachable(path)
             for task_id in target.task_ids:
                 if not is_reachable or not self._has_task.get(task_id, True):
                     found.add((path.network_id, task_id))
         return frozenset(found)
+
+
+def _responses_in(frames: Sequence[Frame]) -> list[Frame]:
+    return [frame for frame in frames if frame.kind is Kind.RESPONSE]
 
 
 def _targets(network: KnownNetwork, node_id: str) -> Iterator[Target]:

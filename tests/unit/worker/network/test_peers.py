@@ -2,6 +2,7 @@
 
 from collections.abc import Collection
 from dataclasses import replace
+from functools import cache
 
 import pytest
 
@@ -10,10 +11,11 @@ from core.model import NetworkPeer, NetworkService, NetworkSettings, Subnet
 from core.model.tunnels import Tunnel
 from worker.network.dns.zones import zones
 from worker.network.peers.data_path import far_nodes
-from worker.network.peers.frames import Frame, Kind, includes, parse, task_mask
-from worker.network.peers.link import Link
+from worker.network.peers.frames import ANY_TASK, Frame, Kind, includes, parse, task_mask
+from worker.network.peers.link import FIRST_TIMEOUT, PERIOD, Link
+from worker.network.peers.path_group import Path
 from worker.network.peers.steering import avoiding, distant_tasks, tasks_on
-from worker.network.peers.tracker import HANDSHAKE_TIME, NODES_IN_A_ROUND, Path, Peers
+from worker.network.peers.tracker import HANDSHAKE_TIME, NODES_IN_A_ROUND, PROBES_IN_DOUBT, Peers
 from worker.network.plan import mac_of
 from worker.network.rules import backends
 from worker.network.state import KnownNetwork
@@ -41,17 +43,20 @@ class Node:
         self.peers = Peers("n0")
         self.peers.follow(self.networks)
         self.probed: list[Path] = []
+        self.largest_round = 0
 
     def run(self, seconds: float, lost: Collection = (), gone: Collection[str] = (), has_leader: bool = False) -> None:
         """`lost` has the nodes or paths that do not respond. `gone` has the tasks that their nodes do not have."""
+        mask_of = cache(lambda node_id: task_mask(tasks_on(self.networks, node_id).difference(gone)))
         while seconds >= self.peers.period:
             period = self.peers.period
             arrived = {}
-            for target in self.peers.next_round():
+            targets = self.peers.next_round()
+            self.largest_round = max(self.largest_round, len(targets))
+            for target in targets:
                 self.probed.append(target.path)
                 if target.path.node_id not in lost and target.path not in lost:
-                    mask = task_mask(tasks_on(self.networks, target.path.node_id).difference(gone))
-                    arrived[target.path] = [Frame(Kind.RESPONSE, mtu=1450, tasks=mask)]
+                    arrived[target.path] = [Frame(Kind.RESPONSE, mtu=1450, tasks=mask_of(target.path.node_id))]
             self.peers.finish_round(period, arrived, has_leader)
             seconds -= period
 
@@ -60,15 +65,95 @@ class Node:
         return {peer.node_id for peer in found.backends(service)}
 
 
-def test_dead_node_loses_its_clients_in_all_networks_and_gets_them_back() -> None:
-    names = [f"net{number}" for number in range(10)]
-    node = Node(*(network(name, task("web", 1), task("web", 2)) for name in names))
+def sharing(networks: int, nodes: int) -> Node:
+    """Return a node that shares each network with all other nodes."""
+    tasks = [task("web", number) for number in range(nodes + 1)]
+    return Node(*(network(f"net{number}", *tasks) for number in range(networks)))
+
+
+@pytest.mark.parametrize("networks", [1, 10, 1000])
+def test_dead_node_loses_its_clients_in_all_networks_and_gets_them_back(networks: int) -> None:
+    node = sharing(networks, 2)
     node.run(10)
-    node.run(4, lost=["n1"])
-    assert [node.serving("web", name) for name in names] == [{"n2"}] * 10
+    node.run(2, lost=["n1"])
+    assert node.peers.unusable() == {(name, "web.1.0") for name in node.networks}
     node.run(600, lost=["n1"])
+    assert node.peers.period == PERIOD
+    node.run(1.5)
+    assert not node.peers.unusable()
+    assert node.largest_round < 40
+
+
+@pytest.mark.parametrize(("networks", "nodes", "seconds"), [(20, 100, 5), (3, 400, 9)])
+def test_probes_are_limited_while_all_nodes_are_in_doubt(networks: int, nodes: int, seconds: int) -> None:
+    node = sharing(networks, nodes)
+    node.run(10)
+    node.run(seconds, lost={f"n{number}" for number in range(nodes + 1)})
+    assert len(node.peers.unusable()) == networks * nodes
+    node.run(seconds)
+    assert not node.peers.unusable()
+    assert node.largest_round <= PROBES_IN_DOUBT + NODES_IN_A_ROUND
+
+
+def test_many_broken_networks_cost_the_working_one_no_clients_and_recover_soon() -> None:
+    node = sharing(300, 1)
+    node.run(1)
+    broken = set(node.peers.targets) - set(node.probed)
+    for _ in range(40):
+        node.run(1, lost=broken)
+        assert node.peers.is_reachable(node.probed[0])
+    assert len(node.peers.unusable()) == 299
+    assert node.peers.period == PERIOD
+    node.run(20)
+    assert not node.peers.unusable()
+
+
+def test_one_broken_network_of_many_recovers_without_waiting_for_its_turn() -> None:
+    node = sharing(1000, 1)
+    node.run(5, lost=[Path("n1", "net2")])
+    assert node.peers.unusable() == {("net2", "web.1.0")}
     node.run(2)
-    assert [node.serving("web", name) for name in names] == [{"n1", "n2"}] * 10
+    assert not node.peers.unusable()
+
+
+def test_broken_tunnel_costs_clients_in_all_encrypted_networks_and_in_no_plain_one() -> None:
+    tasks = [task("web", 0), task("web", 1)]
+    encrypted = [network(f"secret{number}", *tasks, options={"encrypted": ""}) for number in range(500)]
+    node = Node(network("plain", *tasks), *encrypted)
+    node.run(10)
+    node.run(2, lost={Path("n1", item.id) for item in encrypted})
+    assert node.peers.unusable() == {(item.id, "web.1.0") for item in encrypted}
+
+
+def test_conversion_gives_a_dead_node_no_clients() -> None:
+    tasks = [task("web", 1), task("web", 2)]
+    node = Node(network("back", *tasks))
+    node.run(4, lost=["n1"])
+    node.peers.follow({"back": network("back", *tasks, options={"encrypted": ""})})
+    assert node.peers.unusable() == {("back", "web.1.0")}
+
+
+@pytest.mark.parametrize("networks", [1, 100])
+def test_node_whose_responses_miss_the_fast_period_gets_its_clients_back(networks: int) -> None:
+    node = sharing(networks, 1)
+    node.run(4, lost=["n1"])
+    response = Frame(Kind.RESPONSE, mtu=1450, tasks=ANY_TASK, arrived_at=300 * MILLISECOND)
+    late: list[Path] = []
+    for _ in range(10):
+        period, paths = node.peers.period, [target.path for target in node.peers.next_round()]
+        arriving, late = (late + paths, []) if period == PERIOD else (late, paths)
+        node.peers.finish_round(period, dict.fromkeys(arriving, (response,)))
+    assert (node.peers.unusable(), node.peers.period) == (frozenset(), PERIOD)
+
+
+def test_frames_that_the_node_loses_itself_count_against_no_peer() -> None:
+    partner = NetworkPeer("n1", node_id="n1", probed_host="w1", responds_to_probes=True)
+    peers = Node(network("ingress", partner, task("web", 1), task("web", 2), ingress=True)).peers
+    for _ in range(100):
+        peers.finish_round(FIRST_TIMEOUT, {}, lost_here={target.path for target in peers.next_round()})
+    link = peers.links[Path("n1", "ingress")]
+    assert (link.is_closed, link.is_unchecked, link.losses) == (False, False, 0)
+    assert (peers.unusable(), peers.period) == (frozenset(), PERIOD)
 
 
 def test_names_and_virtual_ips_lead_only_to_usable_tasks() -> None:

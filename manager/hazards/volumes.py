@@ -82,7 +82,7 @@ def weaker_settings(view: View, proposal: Proposal) -> Iterator[Hazard]:
         if old.standby and not new.standby:
             yield Hazard(HazardCode.SETTINGS, f"the standby copy of {subject} is no longer updated")
         if old.sharing is Sharing.ONE and new.sharing is Sharing.ALL:
-            yield Hazard(HazardCode.SECOND_WRITER, f"{subject} now allows several writers, which damages a database")
+            yield Hazard(HazardCode.SECOND_WRITER, f"{subject} now allows several writers, which damages a database server's data")
         if policy_of(view, volume.labels).waits and not policy_of(view, labels).waits:
             yield _may_start_empty(volume)
 
@@ -131,16 +131,23 @@ def _has_ended(view: View, service: Service) -> bool:
 
 def _with_partners(view: View, proposal: Proposal) -> Iterator[VolumeCommand]:
     """Yield the commands, and one for each further volume that they restore or adopt."""
-    for command in proposal.volume_commands:
+    for command in map(_about_changed_volume, proposal.volume_commands):
         yield command
         for other in partners.changed_with(view, command):
             yield replace(command, name=other.spec.name, new_name="")
 
 
+def _about_changed_volume(command: VolumeCommand) -> VolumeCommand:
+    """Return the command with the name of the volume whose data it replaces."""
+    if command.replaces and command.new_name:
+        return replace(command, name=command.new_name, new_name="", alone=True)
+    return command
+
+
 def mixed_data(view: View, proposal: Proposal) -> Iterator[Hazard]:
     """Yield a hazard for all other data of the same tasks that a restore, an adoption or `forget` leaves unchanged."""
     forgotten = {command.name for command in proposal.volume_commands if command.action is VolumeAction.FORGET}
-    for command in proposal.volume_commands:
+    for command in map(_about_changed_volume, proposal.volume_commands):
         volume = _volume_of(view, command)
         if volume is None or not _replaces_data(volume, command):
             continue

@@ -346,7 +346,7 @@ def _restore(tx: Transaction, request: _Request) -> None:
     source = tx.named(Volume, command.name)
     is_trial = command.new_name not in ("", command.name)
     if is_trial:
-        _check_name_is_free(tx, command.new_name)
+        _check_new_name(tx, source, command)
     wanted = lookup(tx, Node, command.node) if command.node else None
     if command.snapshot.lower() == STANDBY:
         wanted = _standby_node(tx, command.name, wanted, is_trial)
@@ -381,10 +381,14 @@ def _restore(tx: Transaction, request: _Request) -> None:
             transfers.start_restore(tx, other, replace(transfer, snapshot=matching, of_volume=other.spec.name))
 
 
-def _check_name_is_free(view: View, name: str) -> None:
-    known = view.named(Volume, name)
-    if present(view, name) or (known is not None and known.node_id):
-        raise AlreadyExists(f"volume {name} exists already: choose another name, or remove it")
+def _check_new_name(view: View, source: Volume | None, command: VolumeCommand) -> None:
+    """Refuse a name that leads to the source itself, or to other data that the user has not asked to replace."""
+    name = command.new_name
+    known = view.named(Volume, name) or view.get(Volume, name)
+    if known is not None and source is not None and known.id == source.id:
+        raise InvalidArgument(f"{name} is volume {source.spec.name} itself: choose another name")
+    if not command.replaces and (present(view, name) or (known is not None and known.node_id)):
+        raise AlreadyExists(f"volume {name} exists already: choose another name, or add --replace to replace its data")
 
 
 def _backup_reader(volume: Volume | None) -> str:

@@ -128,6 +128,7 @@ def backup(client: Client, name: str, detach: bool) -> None:
 @click.option(
     "--as", "new_name", default="", metavar="NAME", help="Restore into a new volume, and leave VOLUME unchanged."
 )
+@click.option("--replace", is_flag=True, help="With --as, the volume NAME may exist. Its present data is set aside.")
 @click.option("--alone", is_flag=True, help="Do not restore the volumes that were copied in the same pause.")
 @node_is_off_option
 @_detach_option
@@ -139,18 +140,21 @@ def restore(
     snapshot: str,
     target: str,
     new_name: str,
+    replace: bool,
     alone: bool,
     node_is_off: bool,
     detach: bool,
 ) -> None:
     if new_name == name:
         raise click.UsageError(f"--as needs a new name. To replace the data of {name}, leave it out")
-    before = None if new_name else find_volume(client, name)
-    if before is not None and snapshot.lower() in ("", LATEST):
+    if replace and not new_name:
+        raise click.UsageError("--replace needs --as, with the name of the volume that gets the data")
+    before = find_volume(client, new_name or name) if replace or not new_name else None
+    if before is not None and not new_name and snapshot.lower() in ("", LATEST):
         _warn_of_earlier_volume(before, target)
         _warn_of_replaced_data(before)
     fields = {"Snapshot": snapshot, "Target": target, "NewName": new_name, "NodeIsOff": node_is_off, "Alone": alone}
-    started = send(client, name, "restore", Node=resolve_node(client, node), **fields)
+    started = send(client, name, "restore", Node=resolve_node(client, node), Replace=replace, **fields)
     destination = started["Transfer"]["Hostname"]
     names = [started["Name"], *started["Transfer"].get("Partners", ())]
     print_text(f"Restoring {_subject(name, new_name, names)} on {destination}")
@@ -161,7 +165,7 @@ def restore(
     names = _wait_for_restore(client, started)
     transfer = read_volume(client, started["Name"]).get("Transfer", started["Transfer"])
     result = f"Restored {_subject(name, new_name, names)} on {destination}{restored_data(transfer, time.time())}."
-    if new_name:
+    if new_name and before is None:
         print_text(result)
         print_text(f"{name} is unchanged. A service that mounts {new_name} gets the restored data.")
         return
@@ -174,7 +178,7 @@ def restore(
     print_warnings(
         f"{partner} was backed up together with {name}, but is not restored: it now belongs to other tasks"
         for partner in transfer.get("PartnerSnapshots", ())
-        if partner not in names and not alone
+        if partner not in names and not (alone or new_name)
     )
 
 

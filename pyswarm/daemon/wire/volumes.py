@@ -45,7 +45,7 @@ _KEYS: Mapping[VolumeAction, tuple[str, ...]] = {
     VolumeAction.MOVE: ("Node", "Force"),
     VolumeAction.CANCEL: (),
     VolumeAction.BACKUP: (),
-    VolumeAction.RESTORE: ("Node", "Snapshot", "Target", "NewName", "NodeIsOff", "Alone"),
+    VolumeAction.RESTORE: ("Node", "Snapshot", "Target", "NewName", "Replace", "NodeIsOff", "Alone"),
 }
 
 
@@ -66,6 +66,7 @@ def read_command(action: VolumeAction, name: str, body: object) -> VolumeCommand
         node_is_off=fields.flag("NodeIsOff"),
         force=fields.flag("Force"),
         alone=fields.flag("Alone"),
+        replaces=fields.flag("Replace"),
     )
 
 

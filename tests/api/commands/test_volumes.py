@@ -662,3 +662,23 @@ async def test_restore_warns_while_the_newest_backup_has_data_that_an_earlier_re
     first = await nodes.run("volume restore shop_data --from aaaa0000", snapshots=(good, bad))
     assert "from before the restore" not in first.stderr
     assert "is from before the restore" in (await nodes.run("volume restore shop_data")).stderr
+
+
+async def test_restore_replaces_the_data_of_staging_and_leaves_production_alone(pyswarm, nodes, cluster):
+    await add_backups(pyswarm)
+    await nodes.run("volume backup shop_data")
+    await pyswarm("stack", "deploy", "-c-", "-d", "--resolve-image=never", "staging", stdin=SHOP % "")
+    await nodes.follow_orders()
+    production, running = nodes.volume, {task.id for task in cluster.tasks.values() if task.service_name == "shop_db"}
+    assert "add --replace" in (await pyswarm.run("volume", "restore", "shop_data", "--as=staging_data")).stderr
+    assert "--replace needs --as" in (await pyswarm.run("volume", "restore", "shop_data", "--replace")).stderr
+
+    for generation in (2, 3):
+        restored = await nodes.run("volume restore shop_data --as staging_data --replace")
+        assert "the tasks of staging_db restart with the restored data" in restored.stderr
+        assert restored.lines[-2].startswith("Restored shop_data as staging_data on ")
+        assert re.match("Old data on w. is set aside.* staging_data`", restored.lines[-1])
+        assert "shop_db" not in restored.stdout + restored.stderr
+        assert cluster.store.named(Volume, "staging_data").generation == generation
+    assert (nodes.volume.generation, nodes.volume.transfer) == (production.generation, None)
+    assert {task.id for task in cluster.tasks.values() if task.service_name == "shop_db"} == running

@@ -78,7 +78,7 @@ async def command(request: web.Request) -> web.Response:
     - `adopt`: `Node`, `Copy`, `NodeIsOff`, `Alone`
     - `forget`: `NodeIsOff`
     - `move`: `Node`
-    - `restore`: `Node`, `Snapshot`, `Target`, `NewName`, `NodeIsOff`, `Alone`
+    - `restore`: `Node`, `Snapshot`, `Target`, `NewName`, `Replace`, `NodeIsOff`, `Alone`
     """
     cluster, action = control(request), VolumeAction[request.path.rpartition("/")[2].upper()]
     wanted = read_command(action, request.match_info["ref"], await read_body(request))

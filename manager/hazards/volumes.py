@@ -82,7 +82,10 @@ def weaker_settings(view: View, proposal: Proposal) -> Iterator[Hazard]:
         if old.standby and not new.standby:
             yield Hazard(HazardCode.SETTINGS, f"the standby copy of {subject} is no longer updated")
         if old.sharing is Sharing.ONE and new.sharing is Sharing.ALL:
-            yield Hazard(HazardCode.SECOND_WRITER, f"{subject} now allows several writers, which damages a database server's data")
+            yield Hazard(
+                HazardCode.SECOND_WRITER,
+                f"{subject} now allows several writers, which damages a database server's data",
+            )
         if policy_of(view, volume.labels).waits and not policy_of(view, labels).waits:
             yield _may_start_empty(volume)
 

@@ -60,7 +60,7 @@ def second_writers(view: View, proposal: Proposal) -> Iterator[Hazard]:
             yield Hazard(
                 HazardCode.SECOND_WRITER,
                 f"{', '.join(sorted(twins))} run the same program on {writer.mount}. Two copies of a "
-                f"database damage its data: give each its own volume{sharing}",
+                f"database server damage its data: give each its own volume{sharing}",
                 _refusal_for_database(proposal, writer),
             )
 
@@ -106,7 +106,7 @@ def _beside_former(proposal: Proposal, writer: _Writer, former: _Writer) -> Iter
         return
     message = (
         f"{name} would write to {mount} while {old_name}, which is not in the files, still does. Two copies of a "
-        f"database damage its data. If you have renamed the service, add --prune, which removes {old_name}"
+        f"database server damage its data. If you have renamed the service, add --prune, which removes {old_name}"
     )
     is_allowed = proposal.shares_data or mount.allows_writers
     refusal = SHARE_DATA if _is_renamed(writer, former) and not is_allowed else ""
@@ -260,7 +260,7 @@ def canaries_on_folders(view: View, proposal: Proposal) -> Iterator[Hazard]:
                 yield Hazard(
                     HazardCode.SECOND_WRITER,
                     f"during a canary update of {new.spec.name}, old and new tasks both write to {mount}. Two copies "
-                    "of a database damage its data: add `:ro`, or leave out the canary",
+                    "of a database server damage its data: add `:ro`, or leave out the canary",
                     _refusal_for_database(proposal, _Writer(new.spec, mount)),
                     service=new.spec.name,
                 )
@@ -274,9 +274,12 @@ def _several_replicas(service: Service, mount: DataMount, refusal: str = "") -> 
     separation = "put {{.Task.Slot}} into its volume's name"
     if mount.is_local and not (mount.is_volume or mount.has_home):
         separation = "set `max_replicas_per_node: 1`"
-    advice = f"Two copies of a database damage its data: keep a database at one replica, or {separation}"
+    advice = f"Two copies of a database server damage its data: keep it at one replica, or {separation}"
     if mount.is_volume and not holds_database(service.spec.task.container, mount.target):
-        advice = f"If that is safe, as for uploads, label it {SHARING}=all. For a database, keep one replica"
+        advice = (
+            f"If that is safe, as for uploads or SQLite, label it {SHARING}=all. "
+            "For a database server, keep one replica"
+        )
     message = f"several replicas of {service.spec.name} may write to {mount} at the same time. {advice}"
     return Hazard(HazardCode.SECOND_WRITER, message, refusal, service=service.spec.name)
 

@@ -140,7 +140,7 @@ def _writer_of(mount: Mount) -> Obstacle | None:
 
 
 def _one_writer(volume: str) -> Obstacle:
-    advice = f"If two tasks may write to it, label it {volumes.SHARING}=all (never a database's volume)"
+    advice = f"If two tasks may write to it (as with SQLite, but no database server), label it {volumes.SHARING}=all"
     return Obstacle(f"volume {volume} allows one writer", volumes.SHARING, advice)
 
 

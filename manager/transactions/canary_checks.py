@@ -76,7 +76,7 @@ def _exclusive_volume(view: View, spec: ServiceSpec) -> str:
         if not mounted.is_read_only and volumes.settings_of(labels).sharing is not volumes.Sharing.ALL:
             return (
                 f"old and new tasks would both write to volume {mounted.name}: mount it read-only, give it the label "
-                f"{volumes.SHARING}={volumes.Sharing.ALL} if several writers are safe (never for a database)"
+                f"{volumes.SHARING}={volumes.Sharing.ALL} if several writers are safe (never for a database server)"
             )
     return ""
 

@@ -471,7 +471,7 @@ async def test_ci_job_must_choose_where_its_written_folder_is(pyswarm, agents, c
 
 async def test_second_replica_of_an_unknown_program_gets_one_warning(pyswarm, shop):
     (warning,) = (await pyswarm("service", "scale", "-d", "shop_db=2")).stderr.splitlines()
-    assert "For a database, keep one replica" in warning
+    assert "For a database server, keep one replica" in warning
 
 
 async def test_deployment_that_allows_several_writers_announces_no_outage(stack, agents):

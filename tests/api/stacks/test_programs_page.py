@@ -70,3 +70,10 @@ async def test_only_the_label_keeps_the_streams_of_gradio(stack, cluster: Memory
 
     assert await ends_streams(EXAMPLES["Gradio"].partition("    deploy:")[0])
     assert not await ends_streams(EXAMPLES["Gradio"])
+
+
+async def test_no_advice_forbids_a_second_task_on_sqlite(stack, pyswarm: PyswarmCli):
+    await stack("deploy", EXAMPLES["SQLite"].partition("    labels:")[0].replace("replicas: 2", "replicas: 1"))
+    assert "uploads or SQLite" in (await pyswarm("service", "scale", "--detach", "s_api=2")).stderr
+    await stack("deploy", EXAMPLES["SQLite"])
+    assert (await pyswarm("service", "scale", "--detach", "s_api=3")).stderr == ""

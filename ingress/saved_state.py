@@ -5,7 +5,6 @@ Without a leader, the next daemon could otherwise neither take clients from a lo
 
 import asyncio
 from collections.abc import Callable
-from contextlib import suppress
 from pathlib import Path
 
 from core import codec
@@ -34,8 +33,11 @@ async def keep_saved(path: Path, current: Callable[[], IngressState], changed: a
 
 def load(path: Path, version: object) -> IngressState | None:
     """Return the saved state if it has the `version` of the running relay's plan. Any other one is outdated."""
-    with suppress(OSError, InvalidArgument):
+    try:
         state = codec.load(IngressState, path.read_bytes())
-        if state.version == version:
-            return state
-    return None
+    except FileNotFoundError:
+        return None
+    except (OSError, InvalidArgument) as error:
+        log.warning("the saved ports are damaged; waiting for the leader's", path=str(path), error=str(error))
+        return None
+    return state if state.version == version else None

@@ -99,7 +99,7 @@ class SqliteDatabase:
             try:
                 (stored,) = codec.unpack_tasks(codec.parse(model_pb2.TaskSet, task))
                 found.append((stored, codec.load(TaskStatus, status)))
-            except InvalidArgument as error:
+            except (InvalidArgument, ValueError) as error:
                 log.warning("unreadable task skipped until the leader assigns it again", error=str(error))
         return found
 
@@ -109,7 +109,11 @@ class SqliteDatabase:
     def timing(self) -> AgentTiming:
         stored = dict(self._connection.execute("SELECT id, data FROM session_time").fetchall())
         defaults = zip(_TIMING_KEYS, AgentTiming(), strict=True)
-        return AgentTiming(*(float(stored.get(key, default)) for key, default in defaults))
+        try:
+            return AgentTiming(*(float(stored.get(key, default)) for key, default in defaults))
+        except ValueError:
+            log.warning("damaged session times replaced by the defaults", path=str(self._path))
+            return AgentTiming()
 
     def records(self) -> dict[str, bytes]:
         return dict(self._connection.execute("SELECT id, data FROM record").fetchall())

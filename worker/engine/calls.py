@@ -368,8 +368,9 @@ async def _follow(response: aiohttp.ClientResponse, on_bytes: Callable[[int], No
     """
     layers: dict[str, int] = {}
     async for progress in json_lines(response):
-        if "errorDetail" in progress:
-            raise EngineError(response.status, progress["errorDetail"].get("message", ""))
+        if "errorDetail" in progress or "error" in progress:
+            message = (progress.get("errorDetail") or {}).get("message") or progress.get("error")
+            raise EngineError(response.status, message or "the engine gives no reason")
         layer = progress.get("id", "")
         count = (progress.get("progressDetail") or {}).get("current", 0)
         if on_bytes is not None and count > layers.get(layer, 0):  # the extraction of a layer counts from 0 again

@@ -3,10 +3,13 @@
 import json
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import suppress
 from typing import Any, Self
 
 import aiohttp
 from yarl import URL
+
+from core.logs import logger
 
 DEFAULT_URL = "unix:///var/run/docker.sock"
 _MAX_HEADER = 1 << 20
@@ -17,6 +20,8 @@ _VERSION = re.compile(r"\d{1,3}\.\d{1,3}", re.ASCII)
 
 Headers = Sequence[tuple[str, str]]
 Body = AsyncIterator[bytes] | bytes | None
+
+log = logger("worker.docker")
 
 
 def socket_path(url: str) -> str | None:
@@ -86,14 +91,27 @@ class EngineClient:
             return _valid((await response.json()).get("MinAPIVersion"))
 
 
-async def json_lines(response: aiohttp.ClientResponse) -> AsyncIterator[Any]:
-    """Yield the JSON value of each line of the body. Unlike aiohttp's `readline`, accept lines of any length."""
+async def json_lines(response: aiohttp.ClientResponse) -> AsyncIterator[dict[str, Any]]:
+    """Yield the JSON object in each line of the body. Unlike aiohttp's `readline`, accept lines of any length.
+
+    A damaged line yields an empty object, which tells the caller that it has missed something.
+    """
     rest = b""
     async for chunk in response.content.iter_any():
         *lines, rest = (rest + chunk).split(b"\n")
         for line in lines:
             if line.strip():
-                yield json.loads(line)
+                yield _object_in(line)
+    if rest.strip():
+        yield _object_in(rest)
+
+
+def _object_in(line: bytes) -> dict[str, Any]:
+    with suppress(ValueError):
+        if isinstance(found := json.loads(line), dict):
+            return found
+    log.warning("skipping a damaged line in the engine's response", size=len(line))
+    return {}
 
 
 def _valid(version: object) -> str | None:

@@ -3,6 +3,8 @@
 from typing import Any
 
 from core import codec
+from core.errors import InvalidArgument
+from core.logs import logger
 from core.model import NetworkChange, NetworkPeer, NetworkService, NetworkSettings, NetworkUpdate
 from worker.database import Database
 from worker.network.state import KnownNetwork, Networks, merged
@@ -13,13 +15,20 @@ _KINDS: dict[str, type[Any]] = {
     "service": NetworkService,
 }
 
+log = logger("worker.network")
+
 
 def load(database: Database) -> Networks:
-    """Return the stored networks."""
+    """Return the stored networks. Delete damaged records."""
     changes = []
     for key, data in sorted(database.records().items(), key=lambda record: "/settings/" not in record[0]):
-        network_id, kind, _ = key.split("/")
-        value = codec.load(_KINDS[kind], data)
+        try:
+            network_id, kind, _ = key.split("/")
+            value = codec.load(_KINDS[kind], data)
+        except InvalidArgument, KeyError, ValueError:
+            log.warning("damaged record of a network skipped until the leader sends it again", key=key)
+            database.put_record(key, None)
+            continue
         match value:
             case NetworkSettings():
                 changes.append(NetworkChange(network_id, settings=value))

@@ -31,6 +31,7 @@ from core.docker.file_versions import (
 from core.docker.project_files import PLACEHOLDERS
 from core.files import make_private_folder, replace_private_file
 from core.linux.file_calls import sync_filesystem
+from core.logs import logger
 from worker.project_files.subpaths import opened
 from worker.task_errors import TaskError
 from worker.volumes.disk import GIVEN, REPLACED
@@ -39,6 +40,8 @@ from worker.volumes.image_trees import Destination
 INTERRUPTED = "interrupted"
 """The archive of a volume whose update was cut off."""
 _UNREACHABLE = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENAMETOOLONG)
+
+log = logger("worker.volumes")
 
 
 class Given(NamedTuple):
@@ -63,11 +66,14 @@ class VolumeFiles:
         """Return the record, if there is one. After an interrupted update, it has the files that have arrived."""
         try:
             record = json.loads(self._record.read_bytes())
+            archive, versions, pending = record["archive"], record["versions"], record["pending"]
         except FileNotFoundError:
             return None
-        versions = record["versions"]
-        versions |= {key: version for key, version in record["pending"].items() if self.present(key) == version}
-        return Given(record["archive"], {key: version for key, version in versions.items() if version})
+        except ValueError, KeyError, TypeError:
+            log.warning("ignoring the damaged record of a volume's project files", path=str(self._record))
+            return None
+        versions |= {key: version for key, version in pending.items() if self.present(key) == version}
+        return Given(archive, {key: version for key, version in versions.items() if version})
 
     def is_empty(self) -> bool:
         """Return whether the volume has at most placeholders and empty files."""

@@ -60,7 +60,11 @@ class FirstCopies:
     async def recover(self) -> None:
         """Sync the last daemon's copy, or undo it if the host has stopped meanwhile. Call it before any task starts."""
         if self._note.exists():
-            boot, names = json.loads(self._note.read_bytes())
+            try:
+                boot, names = json.loads(self._note.read_bytes())
+            except ValueError, TypeError:
+                log.warning("damaged note deleted: a new volume may lack files of its image", path=str(self._note))
+                boot, names = "", []
             try:
                 for name in names if boot != boot_id() else ():
                     await self._undo(name, boot)

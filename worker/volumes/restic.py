@@ -14,6 +14,7 @@ from pathlib import Path
 
 from core.errors import InvalidArgument
 from core.linux.filesystems import is_on_network
+from core.logs import logger
 from core.memory_files import file_in_memory
 from core.model import BackupSnapshot
 from core.settings import backup_credentials
@@ -47,6 +48,8 @@ _KEY_USER = "pyswarm-workers"
 _KEPT_ERRORS = 10_000
 _MOST_DELETIONS = 10_000
 """So many ids fit into a command line. The next backup deletes the other snapshots."""
+
+log = logger("worker.volumes")
 
 
 class ResticError(VolumeError):
@@ -176,10 +179,15 @@ class Repository:
         await self._run("it has errors", _Run(("check", "--quiet", "--no-lock", f"--read-data-subset={part}")))
 
     async def snapshots(self) -> list[BackupSnapshot]:
-        """Return all snapshots, oldest first."""
+        """Return all snapshots that can be read, oldest first."""
         run = _Run(("snapshots", "--json", "--no-lock"))
         await self._run("cannot list the snapshots", run)
-        return output.snapshots_of(json.loads(run.last_line) or ())
+        if run.errors:  # restic skips a damaged snapshot, and succeeds
+            log.warning("the list of snapshots may be incomplete", error=str(self._error("restic warns", run)))
+        try:
+            return output.snapshots_of(json.loads(run.last_line) or ())
+        except ValueError, KeyError, TypeError:
+            raise VolumeError("cannot list the snapshots: restic's output is damaged; run `restic check`") from None
 
     async def restore(self, snapshot: str, folder: Path, *flags: str) -> None:
         """Write the snapshot's files into `folder`."""

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from core.files import make_private_folder, write_all
+from core.logs import logger
 from core.transport.streams import Stream
 from proto.streams_pb2 import AuditRequest
 from pyswarm.common import api
@@ -23,6 +24,11 @@ MAX_BYTES = 8 << 20
 """Of one file."""
 FILES = 4
 """Of each series."""
+KEYS = {"Time", "Manager", "User", "TokenID", "Address", "Action", "Object", "Stack", "Result", "Status", "Fields"}
+"""Those of each entry."""
+_ENTRY_START = b'{"Time":'
+
+log = logger("audit")
 
 
 def append(folder: Path, entry: api.AuditEntry) -> None:
@@ -67,14 +73,31 @@ def _series(folder: Path, is_ok: bool) -> list[Path]:
 
 
 def _matches(files: Iterable[BinaryIO], wanted: AuditRequest) -> Iterator[api.AuditEntry]:
-    """Yield the entries that match, the newest first. Skip damaged lines."""
-    for line in (line for file in files for line in reversed(file.readlines())):
-        with suppress(ValueError, LookupError, TypeError):
-            entry = json.loads(line)
-            if (
-                wanted.since <= entry["Time"] <= (wanted.until or entry["Time"])
-                and wanted.user in ("", entry["User"])
-                and wanted.stack in ("", entry["Stack"])
-                and wanted.object in ("", entry["Object"])
-            ):
-                yield entry
+    """Yield the entries that match, the newest first."""
+    for entry in (entry for file in files for entry in _entries(file)):
+        if (
+            wanted.since <= entry["Time"] <= (wanted.until or entry["Time"])
+            and wanted.user in ("", entry["User"])
+            and wanted.stack in ("", entry["Stack"])
+            and wanted.object in ("", entry["Object"])
+        ):
+            yield entry
+
+
+def _entries(file: BinaryIO) -> Iterator[api.AuditEntry]:
+    """Yield the file's entries, the newest first. Log and skip damaged ones."""
+    for number, line in reversed(list(enumerate(file, 1))):
+        start = max(0, line.rfind(_ENTRY_START))  # a damaged entry before this one may have lost its line end
+        entry = _parsed(line[start:])
+        if start or entry is None:
+            log.warning("skipping a damaged entry of the audit trail", path=file.name, line=number)
+        if entry is not None:
+            yield entry
+
+
+def _parsed(data: bytes) -> api.AuditEntry | None:
+    with suppress(ValueError, AttributeError):
+        entry: api.AuditEntry = json.loads(data)
+        if entry.keys() >= KEYS and isinstance(entry["Time"], str):
+            return entry
+    return None

@@ -59,7 +59,10 @@ class UsageDatabase:
         history = UsageHistory()
         with self._transaction() as database:
             for minute, point in database.execute(_READ, (KEPT_MINUTES, object_id[:_ID_LENGTH])):
-                history.points[minute].ParseFromString(point)
+                try:
+                    history.points[minute].ParseFromString(point)
+                except DecodeError:  # the chart shows the gap
+                    del history.points[minute]
         return history
 
     @contextmanager
@@ -70,7 +73,7 @@ class UsageDatabase:
                 with closing(sqlite3.connect(self._path)) as database, database:
                     database.executescript(_OPEN)
                     yield database
-            except (OSError, sqlite3.Error, DecodeError) as error:
-                if isinstance(error, DecodeError) or getattr(error, "sqlite_errorcode", None) in _DAMAGE:
+            except (OSError, sqlite3.Error) as error:
+                if getattr(error, "sqlite_errorcode", None) in _DAMAGE:
                     self._path.unlink(missing_ok=True)
                 raise Unavailable(f"the history of usage cannot be used: {error}") from None

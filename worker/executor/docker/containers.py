@@ -1,9 +1,11 @@
 """Creates, starts, stops and reads the containers of tasks. Implements `worker.executor.containers.Containers`."""
 
 import asyncio
+import time
 import zlib
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextlib import aclosing, suppress
+from functools import partial
 from http import HTTPStatus
 from pathlib import Path
 
@@ -201,6 +203,12 @@ class DockerContainers(ContainerTable):
         return why_unhealthy((await self._engine.inspect(container.id))["State"])
 
     async def logs(self, container: Container, task: Task, options: LogOptions) -> AsyncGenerator[LogBlock]:
+        read = partial(self._read_log, container, task)
+        async with aclosing(logs.checked_for_gaps(read, options, time.time_ns())) as blocks:
+            async for block in blocks:
+                yield block
+
+    async def _read_log(self, container: Container, task: Task, options: LogOptions) -> AsyncGenerator[LogBlock]:
         async with (
             self._engine.logs(container.id, logs.parameters(options)) as chunks,
             aclosing(logs.blocks(chunks, has_terminal=task.spec.container.tty, details=options.details)) as blocks,

@@ -5,14 +5,16 @@ KiB into several messages. Only the last of these messages ends with a newline. 
 """
 
 import re
-from collections.abc import AsyncGenerator, AsyncIterator, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
+from contextlib import aclosing, suppress
+from dataclasses import replace
 from datetime import datetime
 from functools import lru_cache
 from typing import Any
 
 from core.clock import SECOND
 from core.docker.log_frames import STDERR, STDOUT, SYSTEM, FrameParser
-from core.model.logs import LogBlock, LogOptions, LogSource
+from core.model.logs import LogBlock, LogLine, LogOptions, LogSource
 from worker.executor.log_parts import LineJoiner
 from worker.task_errors import TaskError
 
@@ -22,7 +24,9 @@ _TIME = re.compile(rb"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9})\d*)?(Z|[+-]
 """Matches a time in RFC 3339. The groups are the whole seconds, the decimals, the offset, and empty details."""
 _LONGEST_TIME = 48
 _TIME_AND_DETAILS = re.compile(_TIME.pattern.removesuffix(b"()") + rb"([^ ]*) ")
+_DAMAGED = "the engine's log file is damaged, and the engine skips what follows; a small --tail shows the newest lines"
 
+Read = Callable[[LogOptions], AsyncGenerator[LogBlock]]
 _Message = tuple[int, tuple[bytes, ...], bytes]
 """The number of the stream, the groups of the heading, and the text."""
 
@@ -38,6 +42,33 @@ def parameters(options: LogOptions) -> dict[str, Any]:
         "since": f"{seconds}.{nanoseconds:09}",
         "tail": "all" if options.tail < 0 else str(options.tail),
     }
+
+
+async def checked_for_gaps(read: Read, options: LogOptions, now: int) -> AsyncGenerator[LogBlock]:
+    """Yield the lines of `read`. Raise TaskError if they end before the log does, and mark a gap in a followed log.
+
+    The engine stops reading a file at a damaged record, and reports no error. It still finds the file's last line.
+    """
+    end = await _time_of_last_line(read, options) if options.tail else 0
+    reached = 0
+    async with aclosing(read(options)) as found:
+        async for block in found:
+            if block and 0 < reached < end and block.timestamps[0] > max(now, end):
+                notice = f"pyswarm: lines are missing here: {_DAMAGED}\n".encode()
+                yield LogBlock.of([LogLine(timestamp=block.timestamps[0], stderr=True, data=notice)])
+            reached = max(reached, max(block.timestamps, default=0))
+            yield block
+    if reached < end:
+        raise TaskError(_DAMAGED)
+
+
+async def _time_of_last_line(read: Read, options: LogOptions) -> int:
+    """Return 0 if there is no such line, or if `options` leave it out."""
+    times: list[int] = []
+    with suppress(TaskError):  # the main request reports it, after the lines that can be read
+        async for block in read(replace(options, follow=False, tail=1)):
+            times += block.timestamps
+    return min(times, default=0)
 
 
 async def blocks(chunks: AsyncIterator[bytes], *, has_terminal: bool, details: bool) -> AsyncGenerator[LogBlock]:
@@ -143,8 +174,8 @@ def _source(stream: int, details: bytes) -> LogSource:
 
 
 @lru_cache(maxsize=256)
-def _nanoseconds(time: bytes) -> int:
-    return int(datetime.fromisoformat(time.decode()).timestamp()) * SECOND
+def _nanoseconds(text: bytes) -> int:
+    return int(datetime.fromisoformat(text.decode()).timestamp()) * SECOND
 
 
 def _engine_error(message: bytes) -> TaskError:

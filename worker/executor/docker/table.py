@@ -17,7 +17,7 @@ import psutil
 from core.clock import SECOND
 from core.faults import keep_running
 from core.logs import logger
-from worker.engine.calls import Engine
+from worker.engine.calls import Engine, EngineError
 from worker.executor.containers import Container
 from worker.executor.docker.health import Health, health_of_state, health_of_status, parse_health
 from worker.executor.docker.sidecars import unnamed_volumes
@@ -57,7 +57,7 @@ class ContainerTable:
         self._by_task: dict[str, DockerContainer] = {}
         self._connected = asyncio.Event()
         self._late = asyncio.Event()
-        """Set when an event arrived late, because the engine may have dropped other events."""
+        """Set when an event arrived late or damaged, because the engine may have dropped other events."""
         self._stops: dict[str, asyncio.Task[None]] = {}
         """Container id -> the asyncio task that stops the container."""
         self._early_checks: dict[str, asyncio.Task[None]] = {}
@@ -156,8 +156,15 @@ class ContainerTable:
                 if (task_id := task_of(entry)) and task_id not in self._by_task:
                     self.add(task_id, entry["Id"], entry["Labels"])
         for container in list(self._by_task.values()):
-            if container.id in listed:
+            if container.id not in listed:
+                continue
+            try:
                 await self._update(container, listed[container.id])
+            except EngineError as error:
+                log.warning("the engine cannot inspect a container", container=container.id, error=str(error))
+                container.started = True
+                if listed[container.id]["State"] != "running":
+                    container.end(None)
 
     async def _update(self, container: Container, entry: Mapping[str, Any]) -> None:
         """Update `container` from its entry in the engine's list."""
@@ -183,6 +190,9 @@ class ContainerTable:
         return health_of_state(details["State"], details["Config"].get("Healthcheck"))
 
     def _handle(self, event: Mapping[str, Any]) -> None:
+        if not event:
+            self._late.set()
+            return
         if time.time_ns() - event["timeNano"] > LATE * SECOND:
             self._late.set()
         attributes = event["Actor"]["Attributes"]

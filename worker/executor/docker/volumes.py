@@ -65,7 +65,7 @@ class DockerVolumes:
                 self._folder = None  # the engine may have been restarted with another folder
                 yield
                 async for event in events:
-                    if not _ANONYMOUS.fullmatch(event["Actor"]["ID"]):
+                    if not event or not _ANONYMOUS.fullmatch(event["Actor"]["ID"]):
                         yield
 
     async def create(self, name: str, labels: Mapping[str, str]) -> None:

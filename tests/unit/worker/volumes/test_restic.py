@@ -9,6 +9,7 @@ from subprocess import PIPE
 
 import psutil
 import pytest
+from structlog.testing import capture_logs
 
 from core.clock import SECOND
 from core.event_loop import EventLoop
@@ -103,6 +104,18 @@ async def test_check_finds_damaged_data_and_writes_nothing(repository, tmp_path)
     with pytest.raises(VolumeError, match="it has errors"):
         await repository.check("1/1")
     assert (tmp_path / "repository/locks").stat().st_mtime_ns == locks_changed_at
+
+
+@pytest.mark.programs("restic")
+async def test_damaged_snapshot_is_reported_and_hides_no_other(repository, tmp_path):
+    first, second, third = [await back_up(repository, tmp_path, at=AT + number * SECOND) for number in range(3)]
+    (file,) = (tmp_path / "repository/snapshots").glob(f"{second}*")
+    file.chmod(0o600)
+    file.write_bytes(bytes(8) + file.read_bytes()[8:])
+    elsewhere = Repository(str(tmp_path / "repository"), CREDENTIALS, tmp_path / "empty-cache")
+    with capture_logs() as logs:
+        assert [snapshot.id for snapshot in await elsewhere.snapshots()] == [first, third]
+    assert second in logs[0]["error"]
 
 
 @pytest.mark.programs("restic")

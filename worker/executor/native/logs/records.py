@@ -12,7 +12,8 @@ from core.clock import SECOND
 from core.model.logs import LogBlock, LogSource
 from worker.executor.log_parts import LONGEST, LineJoiner
 
-_RECORD = re.compile(rb"^([-0-9T:]{19}\.\d{9}[+-]\d\d:\d\d) std(out|err) ([FP]) (.*\n)", re.MULTILINE)
+_RECORD = re.compile(rb"([-0-9T:]{19}\.\d{9}[+-]\d\d:\d\d) std(out|err) ([FP]) (.*\n)")
+"""It also matches within a line, because a damaged record may have lost its line end."""
 _SOURCES = {b"out": LogSource(), b"err": LogSource(stderr=True)}
 
 

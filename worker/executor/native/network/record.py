@@ -46,15 +46,14 @@ def load(folder: Path) -> Record:
     """Return an empty record if the task is not connected."""
     try:
         data = json.loads((folder / _FILE).read_bytes())
-    except FileNotFoundError, ValueError:  # links are created only after the record is complete
-        return Record()
-    return Record(
-        tuple(Link(name, bridge, tuple(addresses), mac) for name, bridge, addresses, mac in data["links"]),
-        tuple(
+        links = tuple(Link(name, bridge, tuple(addresses), mac) for name, bridge, addresses, mac in data["links"])
+        ports = tuple(
             PortConfig(name, Protocol(protocol), target, published, PublishMode.HOST, host_ip)
             for name, protocol, target, published, host_ip in data["ports"]
-        ),
-    )
+        )
+    except FileNotFoundError, ValueError, KeyError, TypeError:  # links are created only after the record is complete
+        return Record()
+    return Record(links, ports)
 
 
 def delete(folder: Path) -> None:

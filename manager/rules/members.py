@@ -12,6 +12,7 @@ from core.settings import volumes
 from core.settings.service import settings_of
 from manager.rules.bindings import claimants, group_bindings
 from manager.rules.conditions import serving_tasks
+from manager.rules.nodes import may_return_soon
 from manager.rules.sidecars import main_task_of, may_serve
 from manager.rules.tasks import is_live, label_of, replicas_of, satisfies
 from manager.state.store import View
@@ -71,14 +72,21 @@ def _why_others_are_too_few(view: View, task: Task) -> str:
 
 
 def awaits_member(view: View, service: Service) -> bool:
-    """Return whether a member is missing only while it restarts, or while its volume is copied.
+    """Return whether a member is missing only while it restarts, its volume is copied, or its node reconnects.
 
     One that has failed several times in a row is not awaited, because it may need a repair.
     """
     tasks = list(filter(is_live, view.tasks_of_service(service.id)))
     own = (volume for task in tasks for volume in volumes_of(view, service, task.slot))
     returning = (task for task in tasks if task.failures is None or task.failures.count <= 1)
-    return any(_is_restarting(view, task) for task in returning) or any(map(_is_being_copied, own))
+    is_restarting = any(_is_restarting(view, task) for task in returning)
+    return is_restarting or any(map(_is_being_copied, own)) or awaits_node(view, service)
+
+
+def awaits_node(view: View, service: Service) -> bool:
+    """Return whether a member's node is silent, reconnects to a new leader, or has only just returned."""
+    nodes = (view.node(task.node_id) for task in view.tasks_of_service(service.id) if is_live(task))
+    return any(may_return_soon(node) or node.status.probation_end for node in filter(None, nodes))
 
 
 def why_volume_is_needed(view: View, volume: Volume) -> str:

@@ -110,7 +110,7 @@ def with_backups(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
             snapshots = without_future(status.snapshots, max(now, status.data_at))
             runs = with_vanished(volume, status.snapshots, max(now, status.data_at))
             volume = replace(volume, snapshots=tuple(snapshots[-MAX_SNAPSHOTS:]))
-        if status.is_ready and (error := _why_no_stop(view, volume) or why_backup_waits(view, volume)):
+        if status.is_ready and (error := _why_no_stop(view, volume) or _why_quorum_ends_backup(view, volume)):
             status = VolumeJobStatus(is_done=True, error=error)
         runs = _continued(view, volume, runs, _with_partners(view, volume, _BACKUP, status), now)
     due = _due_time(view, volume, runs, plan, now)
@@ -232,6 +232,12 @@ def why_no_backup(view: View, volume: Volume, target: str) -> str:
 def why_backup_waits(view: View, volume: Volume) -> str:
     """Return why a quorum forbids the backup's pause or stop now; empty if it does not."""
     return members.why_volume_is_needed(view, volume) if members.backup_interrupts(volume) else ""
+
+
+def _why_quorum_ends_backup(view: View, volume: Volume) -> str:
+    """Like `why_backup_waits`, but a running backup waits for a node that may be back soon."""
+    service = members.service_of(view, volume)
+    return "" if service is not None and members.awaits_node(view, service) else why_backup_waits(view, volume)
 
 
 def wait_before_stop(view: View, volume: Volume) -> Wait | None:

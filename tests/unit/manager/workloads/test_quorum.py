@@ -304,6 +304,29 @@ def test_release_backs_up_only_one_member_before_its_migration():
     assert backups() == ["data-3"]
 
 
+@pytest.mark.parametrize("has_begun", [False, True])
+def test_backup_of_a_release_waits_for_a_node_that_reconnects(has_begun: bool):
+    wanted = database(backup="offsite cron=@yearly", backup_mode="stop")
+    wanted = replace(wanted, labels={**wanted.labels, STACK: "shop"})
+    cluster = Members(wanted)
+    first, node_id = cluster.member(1), cluster.member(2).node_id
+    if not has_begun:
+        cluster.set_state(node_id, NodeState.UNKNOWN)
+    task = replace(wanted.task, container=replace(wanted.task.container, image="postgres:18"))
+    submit(cluster, request_for(replace(wanted, task=task)))
+    cluster.wait(1)
+    if has_begun:
+        cluster.set_state(node_id, NodeState.UNKNOWN)
+        cluster.respond(VolumeJobKind.BACKUP, is_ready=True)
+    cluster.wait(1)
+    assert cluster.task(first.id).desired_state is TaskState.RUNNING
+    cluster.set_state(node_id, NodeState.READY)
+    cluster.wait(6)
+    cluster.respond(VolumeJobKind.BACKUP, is_ready=True)
+    assert cluster.task(first.id).desired_state is TaskState.SHUTDOWN
+    assert newest_release(cluster.store, "shop").cause is None
+
+
 def test_release_does_not_wait_with_its_backup_for_a_member_that_keeps_crashing():
     def deploy(image: str) -> None:
         wanted = database(backup="offsite cron=@yearly")

@@ -1,8 +1,9 @@
 """Predicts what becomes of a node's tasks after a change of its spec. It asks the gate and the scheduler's dry run."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from enum import Enum, auto
+from functools import partial
 from typing import NamedTuple
 
 from core.model import Availability, Node, NodeState, RestartCondition, Service, Task, UpdateConfig
@@ -13,7 +14,7 @@ from manager.rules.conditions import serving_tasks
 from manager.rules.nodes import must_leave
 from manager.rules.paths import is_only_place
 from manager.rules.sidecars import tasks_beside
-from manager.rules.tasks import in_order, is_live
+from manager.rules.tasks import holds_slot, in_order, is_live, neighbours, was_placed
 from manager.rules.update_order import is_safe, moves_start_first
 from manager.rules.waits import restart_condition
 from manager.scheduler.dry_run import Demand, DryRun
@@ -27,6 +28,8 @@ from manager.stops.guards import Awaited, stops_without_successor
 class Fate(Enum):
     LACKS_NODE = auto()
     """The task stops, and no node can take its successor."""
+    COMPETES = auto()
+    """Its successor needs room that a task of another service may get instead. The task then stops."""
     ENDS = auto()
     """The task stops, and gets no successor."""
     INTERRUPTED = auto()
@@ -37,10 +40,20 @@ class Fate(Enum):
     MOVES = auto()
 
 
+WITHOUT_NODE = (Fate.LACKS_NODE, Fate.COMPETES)
+
+
 class Departure(NamedTuple):
     service: Service
     task: Task
     fate: Fate
+
+
+class _Placed(NamedTuple):
+    """The ids of the tasks whose successors have found a node in a dry run."""
+
+    all: Collection[str]
+    contested: Collection[str]
 
 
 class _WithNode(View):
@@ -75,13 +88,70 @@ def departures(view: View, node: Node) -> list[Departure]:
     if not leaving:
         return []
     after = _settled(view, node)
-    run = DryRun(after)
+    leaving += _still_draining(after, node)
+    placed = _place_successors(after, [task for task, reason in leaving if not _finishes(after, task, reason)])
     found = []
     for task, reason in leaving:
-        if service := view.service(task.service_id):
-            is_tied = _is_tied_to(view, service, task, node)
-            found.append(Departure(service, task, _fate(after, run, service, task, reason, is_tied)))
+        service = view.service(task.service_id)
+        if service is None:
+            continue
+        fate = _fate(after, service, task, reason, placed)
+        if task.node_id == node.id or fate in WITHOUT_NODE:
+            found.append(Departure(service, task, fate))
     return found
+
+
+def _still_draining(view: View, node: Node) -> list[tuple[Task, StopReason]]:
+    """Return the tasks on other drained nodes whose successors still wait for a node."""
+    drained = (other for other in view.nodes() if other.spec.availability is Availability.DRAIN and other.id != node.id)
+    tasks = (task for other in drained for task in in_order(view.tasks_of_node(other.id)))
+    leaving = (task for task in tasks if task.is_leaving and is_live(task) and _matters(view, task))
+    return [(task, StopReason.DRAIN) for task in leaving if not _has_placed_successor(view, task)]
+
+
+def _has_placed_successor(view: View, task: Task) -> bool:
+    return any(holds_slot(other) and was_placed(other) for other in neighbours(view, task))
+
+
+def _place_successors(view: View, tasks: Sequence[Task]) -> _Placed:
+    """Try to place a successor for each task that gets one. The scheduler may take them in another order."""
+    run = DryRun(view)
+    successors: dict[str, Task] = {}
+    left_out: dict[str, Demand] = {}
+    for task in filter(partial(_may_move, view), tasks):
+        demand = _successor(view, task)
+        if successor := run.place(demand):
+            successors[task.id] = successor
+        else:
+            left_out[task.service_id] = demand
+    contested = {key for key, successor in successors.items() if _is_contested(run, successor, left_out.values())}
+    return _Placed(successors.keys(), contested)
+
+
+def _is_contested(run: DryRun, successor: Task, left_out: Iterable[Demand]) -> bool:
+    """Return whether a task of another service, which has found no node, would fit in place of the successor."""
+    mark = run.mark
+    run.remove(successor)
+    has_rival = any(run.place(demand) for demand in left_out if demand.task.service_id != successor.service_id)
+    run.rollback(mark)
+    return has_rival
+
+
+def _may_move(view: View, task: Task) -> bool:
+    """Return whether the task gets a successor that may run on another node."""
+    service, node = view.service(task.service_id), view.node(task.node_id)
+    if service is None or node is None or _ends(service, task):
+        return False
+    return not _is_tied_to(view, service, task, node)
+
+
+def _finishes(view: View, task: Task, reason: StopReason) -> bool:
+    wait = why_must_stay(view, task, reason)
+    return wait is not None and wait.awaited is Awaited.JOB
+
+
+def _ends(service: Service, task: Task) -> bool:
+    return not task.slot or restart_condition(service) is RestartCondition.NONE
 
 
 def _matters(view: View, task: Task) -> bool:
@@ -99,15 +169,17 @@ def _settled(view: View, node: Node) -> View:
     return _WithNode(view, node)
 
 
-def _fate(view: View, run: DryRun, service: Service, task: Task, reason: StopReason, is_tied: bool) -> Fate:
-    wait = why_must_stay(view, task, reason)
-    if wait is not None and wait.awaited is Awaited.JOB:
+def _fate(view: View, service: Service, task: Task, reason: StopReason, placed: _Placed) -> Fate:
+    if _finishes(view, task, reason):
         return Fate.FINISHES
-    if not task.slot or restart_condition(service) is RestartCondition.NONE:
+    if _ends(service, task):
         return Fate.ENDS
-    if is_tied or run.place(_successor(view, task)) is None:
-        stops = wait is None or stops_without_successor(view, service, reason)
+    wait = why_must_stay(view, task, reason)
+    stops = wait is None or stops_without_successor(view, service, reason)
+    if task.id not in placed.all:
         return Fate.LACKS_NODE if stops else Fate.STAYS
+    if stops and task.id in placed.contested:
+        return Fate.COMPETES
     if wait is not None and moves_start_first(view, service, task):
         return Fate.MOVES
     takes_turns = wait is not None and wait.awaited is Awaited.SUCCESSOR and is_safe(view, service)

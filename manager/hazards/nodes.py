@@ -7,7 +7,7 @@ from core.docker.images import engine_name, reference_of
 from core.model import Availability, Node, Service, Task
 from core.settings.hazards import HazardCode
 from core.settings.routes import is_router
-from manager.hazards.departures import Departure, Fate, departures
+from manager.hazards.departures import WITHOUT_NODE, Departure, Fate, departures
 from manager.hazards.proposal import Hazard, Proposal, for_services, listed
 from manager.hazards.services import unmet_constraints
 from manager.images.usage import last_copies_on
@@ -23,6 +23,7 @@ from manager.storage.volumes.problems import homed_on
 
 _WARNINGS = {
     Fate.LACKS_NODE: (HazardCode.STOPPED, "no other node can take the tasks of {names}, so they stop"),
+    Fate.COMPETES: (HazardCode.STOPPED, "the other nodes lack room for all tasks, so those of {names} may stop"),
     Fate.ENDS: (HazardCode.STOPPED, "the tasks of {names} on {host} stop, and are not replaced"),
     Fate.INTERRUPTED: (HazardCode.RESTARTED, "down for a moment, while the tasks on {host} move: {names}"),
     Fate.STAYS: (
@@ -51,7 +52,7 @@ def update(view: View, proposal: Proposal) -> Iterator[Hazard]:
 def of_drain(view: View, node: Node) -> Iterator[Hazard]:
     """Yield what a drain would leave behind: the node's volumes and paths, and the tasks without another node."""
     node = replace(node, spec=replace(node.spec, availability=Availability.DRAIN))
-    stranded = [item for item in departures(view, node) if item.fate is Fate.LACKS_NODE]
+    stranded = [item for item in departures(view, node) if item.fate in WITHOUT_NODE]
     return _with_departures(list(_data_of_drain(view, node)), stranded, node)
 
 
@@ -63,7 +64,7 @@ def _with_departures(of_data: Sequence[Hazard], leaving: Sequence[Departure], no
         names = {item.service.spec.name for item in leaving if item.fate is fate}
         if code is HazardCode.STOPPED:
             names -= stopped
-        elif fate is Fate.MOVES:  # the warning that tasks of the service stop would contradict this
+        if fate in (Fate.COMPETES, Fate.MOVES):  # the warning that tasks of the service stop would contradict this
             names -= {item.service.spec.name for item in leaving if item.fate is Fate.LACKS_NODE}
         yield from for_services(code, text.format(names=listed(names), host=hostname_of(node)), names)
 

@@ -11,7 +11,7 @@ from manager.hazards.judge import hazards_of
 from manager.hazards.proposal import Proposal
 from tests.support.memory.quorums import NEEDED, Members, database
 from tests.support.memory.releases import migration
-from tests.support.memory.site_specs import on_workers, published_web, worker
+from tests.support.memory.site_specs import on_workers, published_web, reserving, worker
 from tests.support.memory.small_cluster import SmallCluster
 from tests.support.memory.stalling import PROMOTED, Stalling, deployed
 from tests.support.memory.volume_cluster import VolumeCluster, using
@@ -99,3 +99,26 @@ def test_rebalance_warns_only_of_a_single_stop_first_task():
     assert not codes(site, replace(proposal, starts_first=True))
     assert not codes(deployed(worker(2)), proposal)
     assert not codes(deployed(published_web()), proposal)
+
+
+def with_room_for_one_more_task() -> Stalling:
+    """Return a cluster in which `web` and `api` are on node-0, and `other` has half of node-1."""
+    site = Stalling()
+    site.change_node("node-1", spec=DRAINED)
+    site.deploy(reserving(worker(), 2), reserving(replace(worker(), name="api"), 2))
+    site.change_node("node-1", spec=NodeSpec())
+    site.create(reserving(replace(worker(), name="other", labels={}), 2))
+    site.run(10)
+    return site
+
+
+def test_drain_names_all_services_that_compete_for_too_little_room():
+    site = with_room_for_one_more_task()
+    assert codes(site, change_of(site, "node-0", DRAINED)) == {(name, HazardCode.STOPPED) for name in ("web", "api")}
+
+
+def test_second_drain_names_a_service_that_still_waits_for_a_node():
+    site = with_room_for_one_more_task()
+    site.change_node("node-0", spec=DRAINED)
+    stopped = {(name, HazardCode.STOPPED) for name in ("web", "api", "other")}
+    assert codes(site, change_of(site, "node-1", DRAINED)) == stopped

@@ -117,6 +117,8 @@ class Cause(StrEnum):
     NOT_READY = "not-ready"
     ERRORS = "errors"
     """The stack's routes give clearly more errors than before the release."""
+    NO_NODE = "no-node"
+    """A replica is down, and no node can take its new version."""
     NO_PROGRESS = "no-progress"
     DEADLINE = "deadline"
     REFUSED = "refused"

@@ -282,11 +282,12 @@ def _most_advanced(tasks: Sequence[Task]) -> Task:
 
 
 def _with_room(tasks: Sequence[Task]) -> Task:
-    """Return the task of a slot whose room its next task takes: a live one with a node, or else one that stops."""
+    """Return the task of a slot whose room its next task takes: a live one with a node, or else one that stops.
+
+    The gate keeps a live one until the next task is prepared, even if it has not started yet.
+    """
     present = in_order(task for task in tasks if not is_dead(task))
-    found = _most_advanced([task for task in present if is_live(task) and was_placed(task)] or present)
-    # A prepared successor only shares the room of its predecessor, which holds it until it has stopped.
-    return next((task for task in present if task.id == found.replaces and task.node_id == found.node_id), found)
+    return _most_advanced([task for task in present if is_live(task) and was_placed(task)] or present)
 
 
 def _kind_of_rollout(service: Service) -> type[Rollout]:

@@ -475,12 +475,12 @@ def _is_placed_alone(view: View, task: Task) -> bool:
 
 
 def _replaced_group(view: View, task: Task) -> list[Task]:
-    """Return the task whose stop this one awaits, the abandoned successors that shared its room, and their sidecars."""
+    """Return the task whose stop this one awaits, the others of its slot that are stopping, and their sidecars."""
     replaced = view.task(task.replaces)
     if replaced is None:
         return []
-    abandoned = (other for other in neighbours(view, task) if other.replaces == replaced.id and not is_wanted(other))
-    return [member for main in (replaced, *abandoned) for member in (main, *tasks_beside(view, main))]
+    stopping = (other for other in neighbours(view, task) if other.id != replaced.id and not is_wanted(other))
+    return [member for main in (replaced, *stopping) for member in (main, *tasks_beside(view, main))]
 
 
 def _after_stop(info: NodeInfo, replaced: Sequence[Task]) -> NodeInfo:

@@ -35,6 +35,7 @@ from manager.orchestrator.update_status import config_of
 from manager.releases.external import with_newest_external
 from manager.releases.judge.allowed_waits import end_of_allowed_waits
 from manager.releases.judge.first_crashes import has_only_crashed
+from manager.releases.judge.outages import outage_without_node
 from manager.releases.one_shots import is_busy
 from manager.releases.restarts import force_update_of
 from manager.releases.standing import Standing
@@ -184,6 +185,8 @@ class ServiceJudge:
             return ReleaseCause(Cause.OUT_OF_MEMORY, message, self._member.name, killed.id)
         if self._is_rolled_back() or self._has_failed_tasks():
             return self._failure()
+        if outage := self._outage_without_node():
+            return outage
         if self._is_revert and (reason := self._why_quorum_blocks()):  # only a returning node would help
             message = f"{reason}; the rollback continues when the missing members are back"
             return ReleaseCause(Cause.NO_PROGRESS, message, self._member.name)
@@ -198,6 +201,11 @@ class ServiceJudge:
                 message += f"; if the port stays unused, set the service's label {ready.LABEL}={ready.OFF}"
                 return ReleaseCause(Cause.NOT_READY, message, self._member.name, task.id)
         return None
+
+    def _outage_without_node(self) -> ReleaseCause | None:
+        if self._release.state != State.RUNNING or self._release.watch is None:
+            return None
+        return outage_without_node(self._view, self._release, self._service, self._now)
 
     def _killed_for_memory(self) -> Task | None:
         """Return a new task that its node has given up, unless it gets another try or the file allows failures."""

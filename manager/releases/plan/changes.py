@@ -1,6 +1,6 @@
 """Finds the tasks that a release starts and stops for a service and its sidecars."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
 from itertools import count, islice
@@ -37,15 +37,25 @@ class Step(NamedTuple):
 
 
 class GroupChange:
-    """The change of a main service and its sidecars, which are replaced together."""
+    """The change of a main service and its sidecars, which are replaced together.
 
-    def __init__(self, view: View, release: Release, name: str, memory: MemoryUse = UNMEASURED) -> None:
+    The services get the release's specs, unless `specs` has others, such as those of its revert.
+    """
+
+    def __init__(
+        self,
+        view: View,
+        release: Release,
+        name: str,
+        memory: MemoryUse = UNMEASURED,
+        specs: Mapping[str, ServiceSpec] | None = None,
+    ) -> None:
         self._held = memory.held
         self.view = view
         self.release = release
         self.name = name
-        wanted = unpacked(release.specs).wanted
-        sidecars = sidecars_in(release, name)
+        wanted = specs or unpacked(release.specs).wanted
+        sidecars = [each for each in sidecars_in(release, name) if each in wanted]
         self.services = [_as_released(view, release, wanted[each]) for each in (name, *sidecars)]
         """The services as they will be stored, the main one first."""
         self.service = self.services[0]
@@ -85,13 +95,13 @@ class GroupChange:
     @cached_property
     def surplus(self) -> list[Task]:
         """The old tasks that get no successor."""
-        kept = set(self._slots)
+        kept = set(self.slots)
         return [task for slot, task in self.old_tasks.items() if slot not in kept]
 
     @cached_property
     def steps(self) -> list[Step]:
         """The starts of all new tasks. Those in new slots come first, because they wait for no update."""
-        added = [self._step(slot, None) for slot in self._slots if slot not in self.old_tasks]
+        added = [self._step(slot, None) for slot in self.slots if slot not in self.old_tasks]
         return added + [self._step(slot_of(task), task) for task in self.replaced]
 
     @cached_property
@@ -101,7 +111,7 @@ class GroupChange:
 
     @cached_property
     def replaced(self) -> list[Task]:
-        kept = (self.old_tasks[slot] for slot in self._slots if slot in self.old_tasks)
+        kept = (self.old_tasks[slot] for slot in self.slots if slot in self.old_tasks)
         return [task for task in kept if self._changes_sidecars or has_old_spec(self.view, task, self.service)]
 
     @cached_property
@@ -124,7 +134,7 @@ class GroupChange:
         return any(has_old_sidecar(self.view, task, sidecar) for sidecar in self.services[1:] for task in tasks)
 
     @cached_property
-    def _slots(self) -> list[Slot]:
+    def slots(self) -> list[Slot]:
         """The slots that have a task after the change."""
         spec = self.service.spec
         if spec.mode in (ServiceMode.GLOBAL, ServiceMode.GLOBAL_JOB):
@@ -160,9 +170,10 @@ class GroupChange:
 
     def _step(self, slot: Slot, old: Task | None) -> Step:
         memory = self._expected_memory.get(slot, self._mean_memory)
-        return Step(self._demand(slot)._replace(memory=memory), old)
+        return Step(self.demand_of(slot)._replace(memory=memory), old)
 
-    def _demand(self, slot: Slot) -> Demand:
+    def demand_of(self, slot: Slot) -> Demand:
+        """Return what the new task of a slot needs."""
         task = example_task(self.service)
         if isinstance(slot, str):
             return Demand(task, self.requirements, slot)

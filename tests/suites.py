@@ -19,6 +19,7 @@ PATHS = {
         "e2e/native/test_emulated_debian.py",
         "e2e/native/test_without_docker.py",
     ),
+    "simulations": ("sim/manager/test_mixed_ranges.py",),
     "gallery": ("e2e/gallery/",),
     "failover": ("e2e/failover/",),
     "faults": ("e2e/cluster/", "e2e/power/", "e2e/raft/", "e2e/stalls/"),

@@ -13,7 +13,7 @@ jobs:
       matrix: # a single runner takes them in turn
         suite:
           [release, searches, machines, gallery, failover, faults, deployments, networks, volumes, executors,
-           operations, guides, peers, alone]
+           operations, guides, peers, simulations, alone]
     steps:
       - uses: actions/checkout@v5
       - run: scripts/test --suite ${{ matrix.suite }}

@@ -1,13 +1,15 @@
 """The outages that commands have announced. Only this module asks the product."""
 
-from core.model import Node, Release, Task, Volume
+from collections.abc import Iterator
+
+from core.model import Node, Release, ReleasedService, Task, Volume
 from core.settings.hazards import HazardCode
 from core.settings.releases import Method
 from core.settings.volumes import BACKUP_MODE
 from manager.hazards.judge import hazards_of
 from manager.hazards.proposal import Proposal
 from tests.support.cluster_sim.mixed.room import suits
-from tests.support.cluster_sim.mixed.specs import is_current
+from tests.support.cluster_sim.mixed.specs import is_current, must_run_once
 from tests.support.cluster_sim.mixed.world import MixedWorld
 
 
@@ -65,27 +67,32 @@ class Announcements:
                 return "a backup"
         return ""
 
-    def _is_in_announced_update(self, task: Task) -> bool:
-        """Return whether a release that has changed the task's service, or its sidecar, has announced an outage.
+    def plans_to_stop_first(self, task: Task) -> bool:
+        """Return whether the plan of the task's update names this method, as it does for lack of room."""
+        return any(member.plan.method == Method.STOP_FIRST for member in self._planned_updates(task))
 
-        This includes its revert, which may be that of a release that has superseded it.
+    def _is_in_announced_update(self, task: Task) -> bool:
+        """A service that a user has scaled to one replica since the plan may stop first too, as the manual says."""
+        spec = self._view.service(task.service_id).spec
+        for member in self._planned_updates(task):
+            stops_first = must_run_once(spec) or member.plan.method == Method.STOP_FIRST
+            if member.plan.has_outage or (stops_first and spec.replicas == 1 != member.replicas):
+                return True
+        return False
+
+    def _planned_updates(self, task: Task) -> Iterator[ReleasedService]:
+        """Yield the task's service in each release that replaces the task or its sidecar.
+
+        This includes a revert, which may be that of a release that has superseded the one with the plan.
         """
         for member in (task, *self._view.find(Task, "main", task.id)):
             service = self._view.service(member.service_id)
             last = self._view.get(Release, service.release.id)
             first = last.previous + 1 if service.release.is_revert else last.number
             releases = [item for item in self._world.releases() if first <= item.number <= last.number]
-            if not is_current(member, service) and any(self._plans_outage(item, task) for item in releases):
-                return True
-        return False
-
-    def _plans_outage(self, release: Release, task: Task) -> bool:
-        """Stop-first means an outage, too, if the service has been scaled to one replica since the plan."""
-        member = next((item for item in release.services if item.name == task.service_name), None)
-        if member is None or member.plan is None:
-            return False
-        was_scaled = self._view.service(task.service_id).spec.replicas == 1 != member.replicas
-        return member.plan.has_outage or (member.plan.method == Method.STOP_FIRST and was_scaled)
+            if not is_current(member, service):
+                planned = (item for release in releases for item in release.services if item.plan is not None)
+                yield from (item for item in planned if item.name == task.service_name)
 
     def _warns(self, task: Task, code: HazardCode, node_id: str) -> bool:
         return any(found is code and task.service_name in text for found, text in self._warnings.get(node_id, ()))

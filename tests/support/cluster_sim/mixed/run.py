@@ -19,6 +19,7 @@ from tests.support.cluster_sim.mixed.project import Project
 from tests.support.cluster_sim.mixed.release_rules import ReleaseRules
 from tests.support.cluster_sim.mixed.replica_rules import ReplicaRules
 from tests.support.cluster_sim.mixed.serving_rules import ServingRules
+from tests.support.cluster_sim.mixed.slot_rules import SlotRules
 from tests.support.cluster_sim.mixed.specs import WEB
 from tests.support.cluster_sim.mixed.stall_rules import StallRules
 from tests.support.cluster_sim.mixed.story import Story
@@ -63,6 +64,7 @@ class MixedSimulation:
         self._faults = self.FAULTS(world)
         self._serving = ServingRules(world, self._addresses, announcements, self._faults)
         self._releases = ReleaseRules(world, self._addresses, self._faults)
+        self._slots = SlotRules(world, self._addresses, self._faults)
         self._holds = HoldRules(world, self._faults)
         self._replicas = ReplicaRules(world, announcements, self._faults)
         self._writers = WriterRules(world, announcements, self._faults)
@@ -101,6 +103,7 @@ class MixedSimulation:
         self._holds.read(commit)
         self._addresses.read(commit)
         self._releases.check(commit)
+        self._slots.read(commit)
 
     def _deploy_first_version(self) -> None:
         self._developers.deploy_unchanged()

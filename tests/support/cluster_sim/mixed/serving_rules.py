@@ -113,7 +113,7 @@ class ServingRules:
     def _implied_restart_of(self, task: Task) -> str:
         """Return why the last task of a stop-first service may restart without an announcement; empty if it may not."""
         spec = self._world.view.service(task.service_id).spec
-        if not stops_first(spec):
+        if not stops_first(spec) and not self._announcements.plans_to_stop_first(task):
             return ""
         replicas = room.wanted_tasks(self._world, spec)
         if replicas == 1:

@@ -22,9 +22,12 @@ _LONGEST_RECOVERY = 10 * 60
 """Seconds."""
 
 
+def has_uneven_nodes(seed: int) -> bool:
+    return seed % 10 in (1, 3, 5, 7)
+
+
 def simulation_of(seed: int) -> MixedSimulation:
-    """The nodes differ in the seeds that end in 1, 3, 5 or 7."""
-    return UnevenSimulation(seed) if seed % 10 in (1, 3, 5, 7) else MixedSimulation(seed)
+    return UnevenSimulation(seed) if has_uneven_nodes(seed) else MixedSimulation(seed)
 
 
 class UnevenSimulation(MixedSimulation):

@@ -30,6 +30,7 @@ from pyswarm.client.deployment.deploy import deploy_stack, prepare_deployment
 from pyswarm.client.deployment.desired import DesiredStack, desired_stack
 from pyswarm.client.deployment.first_reads import prefetch_stack
 from pyswarm.client.deployment.options import DeployOptions
+from pyswarm.client.deployment.promotion import with_promoted_images
 from pyswarm.client.deployment.releases import NOTHING_CHANGED, variables_for, with_cluster_settings
 from pyswarm.client.deployment.routes import has_routes
 from pyswarm.client.deployment.subset import chosen_part
@@ -94,7 +95,8 @@ def _checked_stack(client: Client, stack: str, files: Stack, options: DeployOpti
         NOTHING_CHANGED,
         console.warn,
     )
-    return chosen_part(client, desired, options.services, console)
+    desired = chosen_part(client, desired, options.services, console)
+    return with_promoted_images(client, desired, options, console)
 
 
 def _with_defaults(options: DeployOptions, desired: DesiredStack, detach: bool | None) -> DeployOptions:

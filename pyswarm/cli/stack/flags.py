@@ -260,6 +260,13 @@ _OPTIONS = (
         help="Under the policy safe, keep or update the image of a database or queue whose tag has moved (default: "
         "keep, unless its pull_policy asks for newer images).",
     ),
+    click.option(
+        "--images-from",
+        default="",
+        metavar="STACK",
+        shell_complete=complete_stacks,
+        help="Give each service the image that its namesake runs in this stack, and build nothing.",
+    ),
     *_SOURCE_OPTIONS,
     click.option(
         "-d/ ",
@@ -312,6 +319,8 @@ def options_of(given: Mapping[str, FlagValue]) -> DeployOptions:
         raise click.UsageError("--prune needs the whole stack: leave out the flag, or the names of the services")
     if given["strict"] and given["accept_errors"]:
         raise click.UsageError("--strict cannot be used with --accept-errors")
+    if given["images_from"] and (given["build"] or given["no_cache"] or given["pull"]):
+        raise click.UsageError("--images-from builds nothing: leave out --build, --no-cache and --pull")
     implies_wait = given["timeout"] is not None or given["rollback_on_failure"] or given["until_live"]
     name_source = click.get_current_context().get_parameter_source("stack")
     return DeployOptions(
@@ -337,4 +346,5 @@ def options_of(given: Mapping[str, FlagValue]) -> DeployOptions:
         no_cache=given["no_cache"],
         pull=given["pull"],
         builder=given["builder"],
+        images_from=given["images_from"],
     )

@@ -29,6 +29,7 @@ from pyswarm.client.deployment.data_checks import data_reads
 from pyswarm.client.deployment.desired import desired_stack, with_placeholder_ids
 from pyswarm.client.deployment.first_reads import prefetch_stack
 from pyswarm.client.deployment.plan import plan_stack
+from pyswarm.client.deployment.promotion import with_promoted_images
 from pyswarm.client.deployment.releases import variables_for, with_cluster_settings
 from pyswarm.client.deployment.subset import chosen_part
 from pyswarm.client.errors import CannotConnect
@@ -90,6 +91,7 @@ def _print_plan(client: Client, stack: str, given: Mapping[str, FlagValue]) -> b
     with hiding(files.hidden):
         desired = desired_stack(client, files, stack, options, console, "dry-run", partial(data_reads, client, options))
         desired = chosen_part(client, desired, options.services, console)
+        desired = with_promoted_images(client, desired, options, console)
         lines = plan_stack(client, desired, options, console, given["show_values"])
     for line in lines or ["No changes."]:
         print_text(line)

@@ -60,12 +60,12 @@ class StackBuilds:
         self._client = client
         self._reporter = reporter
         self._jobs: list[_Job] = []
-        self.services: set[str] = set()
-        """The names of the services that get a build."""
+        self.services = set(desired.promotion.services if desired.promotion else ())
+        """The names of the services that get a build, or have the image of another stack."""
         self.hints: list[str] = []
         """The lines to repeat if the deployment fails."""
         stack = desired.source
-        if not any("build" in service for service in stack.services.values()):
+        if desired.promotion or not any("build" in service for service in stack.services.values()):
             return
         existing = services_by_name(client, desired.name)
         self._running = {name: image_of(service["Spec"]) for name, service in existing.items()}

@@ -15,6 +15,7 @@ from pyswarm.client.deployment.outages import early_removals
 from pyswarm.client.deployment.overwrites import warn_of_overwrites
 from pyswarm.client.deployment.prerequisites import in_order
 from pyswarm.client.deployment.project_paths import check_deliveries
+from pyswarm.client.deployment.promotion import store_copies
 from pyswarm.client.deployment.release_waiting import ReleaseFailed, ReleaseWait
 from pyswarm.client.deployment.releases import NOTHING_CHANGED, send_release
 from pyswarm.client.deployment.reporter import Reporter
@@ -104,6 +105,8 @@ def _store(
     """Store the images and files. Return the stack's services, their credentials, and lines to add to an error."""
     builds = StackBuilds(client, desired, options, reporter)
     builds.run()
+    if desired.promotion:
+        store_copies(client, desired.promotion, reporter)
     for archive in desired.copied.archives:
         store_archive(client, archive, reporter.start_progress(), reporter.warn_once)
     client.prefetch(state_reads(desired.name))  # the client has forgotten them if it has stored something

@@ -1,7 +1,7 @@
 """The desired state of a stack: the objects that its files describe, checked against the cluster."""
 
 import json
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence, Set
 from typing import NamedTuple
 
 from core.database_ports import is_closed_database, open_port_refusal
@@ -50,6 +50,17 @@ from pyswarm.common.node_networks import network_id
 from pyswarm.common.references import ID_KEY, NAME_KEY, NOUNS, file_references
 
 
+class Promotion(NamedTuple):
+    """The images that a deployment takes from another stack."""
+
+    release: api.Release
+    """That stack's last release."""
+    services: Set[str]
+    """The names of the services that get such an image."""
+    copies: Mapping[str, str]
+    """The references of that stack's stored images, by those under which this stack stores them."""
+
+
 class DesiredStack(NamedTuple):
     """The bodies of the API calls that create a stack's objects."""
 
@@ -70,6 +81,7 @@ class DesiredStack(NamedTuple):
     """What the files state about updates, by the names of the services whose order the leader chooses."""
     removed: Sequence[str] = ()
     """The names of the stack's services that the deployment removes."""
+    promotion: Promotion | None = None
 
 
 def desired_stack(

@@ -63,6 +63,8 @@ def _moved_stores(
     if not options.is_safe:
         return {}
     known = {spec["Name"]: spec for spec in desired.services if spec["Name"] in existing}
+    if desired.promotion and options.moved_tags != "keep":  # the user has asked for these very images
+        known = {name: spec for name, spec in known.items() if name not in desired.promotion.services}
     return {name: spec for name, spec in known.items() if _is_store_with_moved_tag(existing[name]["Spec"], spec)}
 
 

@@ -53,6 +53,8 @@ class DeployOptions(NamedTuple):
     """Whether builds pull newer versions of their base images."""
     builder: Literal["auto", "client", "node"] = "auto"
     """Which engine builds."""
+    images_from: str = ""
+    """The stack whose images the services get, in place of builds and of the registries' newest."""
 
     @property
     def is_safe(self) -> bool:

@@ -50,7 +50,12 @@ def release_with_inputs(listed: Sequence[api.Release]) -> api.Release | None:
 
 
 def _warn_of_older_commit(desired: DesiredStack, source: api.Release, reporter: Reporter) -> None:
-    if "Commit" in source and is_older_than(desired.source.folder, source["Commit"], source.get("CommitTime", 0)):
+    deployed_time = source.get("CommitTime", 0)
+    if desired.promotion:
+        is_older = 0 < desired.promotion.release.get("CommitTime", 0) < deployed_time
+    else:
+        is_older = "Commit" in source and is_older_than(desired.source.folder, source["Commit"], deployed_time)
+    if is_older:
         reporter.warn(
             f"WARNING: this deployment replaces commit {commit_of(source)} of release {source['Number']} with an older "
             "one. If that is not intended, deploy the newest commit; in CI, run one deployment at a time"

@@ -5,7 +5,6 @@ import secrets
 import socket
 from collections.abc import Mapping
 from contextlib import suppress
-from pathlib import Path
 
 from core.settings.releases import NO_LIMIT, SAFE, SWARM
 from core.settings.stacks import digests_of
@@ -71,7 +70,7 @@ def send_release(
     """Send the release, and return the response."""
     request = _release_of(desired, headers, options)
     if not is_dry_run:
-        request |= _source_of(desired.source.folder)
+        request |= _source_of(desired)
     return submit(client, desired.name, "releases", request, reporter, is_dry_run, intent)
 
 
@@ -116,9 +115,14 @@ def _release_of(desired: DesiredStack, headers: Mapping[str, Headers], options: 
     return request
 
 
-def _source_of(folder: Path) -> Mapping[str, object]:
+def _source_of(desired: DesiredStack) -> Mapping[str, object]:
     """Return the fields that record from where a release comes. This runs Git several times."""
-    return {**commit_in(folder), "Origin": origin_of(folder), "CommitTime": commit_time_in(folder)}
+    folder = desired.source.folder
+    if desired.promotion is None:
+        return {**commit_in(folder), "Origin": origin_of(folder), "CommitTime": commit_time_in(folder)}
+    source = desired.promotion.release
+    commit = {key: value for key, value in source.items() if key in ("Commit", "CommitTime", "Dirty")}
+    return {**commit, "Origin": origin_of(folder), "ImagesFrom": f"{source['Stack']}/{source['Number']}"}
 
 
 def settings_of(options: DeployOptions) -> Mapping[str, object]:

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
+from core.docker.images import is_cluster_image
 from core.settings.labels import IMAGE
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.images import is_never_pulled, pin_image, registry_path
@@ -45,6 +46,7 @@ def prepare_services(
 
     pulling = [service for service in services if service["Name"] not in built]
     images = {image_of(service) for service in pulling}
+    images |= {image for image in map(image_of, services) if not is_cluster_image(image)}  # also promoted ones
     headers = {image: registry_headers(client, image, options.with_registry_auth, reporter) for image in images}
     by_service = {service["Name"]: headers.get(image_of(service), {}) for service in services}
     users: dict[str, list[api.ServiceSpec]] = {}

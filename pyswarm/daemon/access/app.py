@@ -16,8 +16,7 @@ from pyswarm.daemon.access import logins
 from pyswarm.daemon.access.logins import SESSIONS, Sessions
 from pyswarm.daemon.access.oidc import OIDC_ROUTES
 from pyswarm.daemon.access.roles import ROLE_OF_HANDLER, TEAM_ROUTES
-from pyswarm.daemon.access.team_audit import WHOLE_NODE
-from pyswarm.daemon.access.team_handlers import TEAM_CONTROL, WHOLE_ENGINE, call_command, call_container
+from pyswarm.daemon.access.team_handlers import TEAM_CONTROL, WHOLE_ENGINE, WHOLE_NODE, call_command, call_container
 from pyswarm.daemon.access.team_images import Uploads
 from pyswarm.daemon.access.team_node import TeamNode
 from pyswarm.daemon.api.app import Dispatcher, application

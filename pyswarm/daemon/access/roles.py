@@ -148,6 +148,7 @@ _HANDLERS: Mapping[str, Handler] = {
     **dict.fromkeys(_CONTAINER_CALLS, own.call_container),
     **dict.fromkeys(_COMMAND_CALLS, own.call_command),
     "GET /distribution/{ref:.+}/json": own.look_up_image,
+    "POST /pyswarm/images": own.create_image,
     "POST /pyswarm/services/check": own.check_services,
     "POST /pyswarm/networks/check": own.check_network,
     "POST /pyswarm/stacks/{stack}/policy": own.review_stack,

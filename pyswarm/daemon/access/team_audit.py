@@ -9,13 +9,10 @@ from core.settings.teams import stack_of
 from manager.rules.teams import team_of
 from pyswarm.common import api
 from pyswarm.common.http import json_response
-from pyswarm.daemon.access.team_handlers import TEAM_CONTROL
+from pyswarm.daemon.access.team_handlers import TEAM_CONTROL, WHOLE_NODE
 from pyswarm.daemon.api.handlers.audit import read_trail, wanted_by
 from pyswarm.daemon.http.caller import CALLER, WHOLE_VIEW, Caller
-from pyswarm.daemon.node_api import NodeApi
 from pyswarm.daemon.wire.json_types import show_log_time
-
-WHOLE_NODE: web.AppKey[NodeApi] = web.AppKey("whole_node")
 
 
 async def show_trail(request: web.Request) -> web.Response:

@@ -8,18 +8,20 @@ from urllib.parse import urlencode
 
 from aiohttp import web
 
-from core.docker.images import is_image_name
+from core.docker.images import PROJECT_PATH, is_image_name
 from core.errors import InvalidArgument, NotFound, PermissionDenied
-from core.model import Network, Task
+from core.model import Image, Network, Task
+from core.settings.teams import Access
 from manager.control.for_teams import TeamControl
 from manager.teams.policy import check_image
 from pyswarm.common.http import as_json, json_response, parse_json, read_body
-from pyswarm.daemon.api.handlers import environments, networks, services, teams
+from pyswarm.daemon.api.handlers import environments, images, networks, services, teams
 from pyswarm.daemon.http.audit import note
 from pyswarm.daemon.http.caller import CALLER, WHOLE_VIEW
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import control, new_request_id, read_large_body
 from pyswarm.daemon.http.response import done
+from pyswarm.daemon.node_api import NodeApi
 from pyswarm.daemon.proxy.handlers import image_in_registry
 from pyswarm.daemon.remote.commands import COMMANDS
 from pyswarm.daemon.remote.forwarding import forward
@@ -32,6 +34,7 @@ from worker.engine_calls.allowed import Call
 from worker.engine_calls.local_engine import LocalEngine
 
 WHOLE_ENGINE: web.AppKey[LocalEngine] = web.AppKey("whole_engine")
+WHOLE_NODE: web.AppKey[NodeApi] = web.AppKey("whole_node")
 TEAM_CONTROL: web.RequestKey[TeamControl] = web.RequestKey("team_control")
 _PARAMETERS = (
     "stream",
@@ -136,6 +139,18 @@ async def look_up_image(request: web.Request) -> web.StreamResponse:
     check_image(request[WHOLE_VIEW], name)
     headers = [(key, value) for key, value in request.headers.items() if key.lower() == "x-registry-auth"]
     return await image_in_registry(request, request.app[WHOLE_ENGINE], f"/distribution/{name}/json", headers)
+
+
+async def create_image(request: web.Request) -> web.Response:
+    """Store an image of one of the user's own stacks. It may be the copy of one that the user may only view."""
+    fields = Fields(await read_body(request))
+    digest, rights = fields.text("Manifest"), request[CALLER].rights
+    for image in request[WHOLE_VIEW].find(Image, "blob", digest):
+        is_viewed = image.spec.digest == digest and rights.role_for(image.spec.name) is Access.VIEWER
+        if is_viewed and PROJECT_PATH not in image.spec.labels:  # a project's files may have passwords
+            request[TEAM_CONTROL].require(fields.text("Name"))
+            return await images.create_on(request, request.app[WHOLE_NODE])
+    return await images.create(request)
 
 
 async def check_services(request: web.Request) -> web.Response:

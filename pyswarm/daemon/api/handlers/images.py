@@ -20,6 +20,7 @@ from pyswarm.daemon.http.request import (
     node_of,
 )
 from pyswarm.daemon.http.response import done, list_response
+from pyswarm.daemon.node_api import NodeApi
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.images import show_distribution, show_image
 
@@ -59,10 +60,15 @@ async def create(request: web.Request) -> web.Response:
     deleted for a team's quota, and the rollbacks that needed them.
     """
     control(request)  # raises NotManager
+    return await create_on(request, node_of(request))
+
+
+async def create_on(request: web.Request, node: NodeApi) -> web.Response:
+    """Like `create`, but with the blobs and the rights of `node`."""
     fields = Fields(await read_body(request))
     wanted = fields.text("Name"), fields.text("Tag"), fields.text("Manifest"), fields.labels("Labels")
     fields.refuse_others()
-    added = await push(node_of(request), *wanted)
+    added = await push(node, *wanted)
     image = await _shown_image(request, added.id)
     pushed: api.PushedImage = {**image, **omit_zero(Warnings=list(added.warnings))}
     return json_response(pushed)

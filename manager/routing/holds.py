@@ -87,18 +87,30 @@ def _stopped_for_successor(view: View, service: Service, slot: Sequence[Task]) -
     served = [task for task in slot if _has_served(view, task)]
     if not served or any(map(is_live, served)):
         return None
-    # A node that comes back reports the end of its task long after the replacement has taken over.
-    last_start = max(task.status.started_at for task in served)
-    lost = [task for task in served if task.stop_reason == StopReason.NODE_DOWN]
-    recent = [task for task in served if task not in lost or task.status.started_at == last_start]
-    # So can a replacement that has become needless, because the node of the task has returned.
-    needed = [task for task in recent if task.stop_reason != StopReason.NOT_NEEDED] or recent
-    last = max(reversed(needed), key=lambda task: task.meta.updated_at)
     coming = [task for task in slot if is_wanted(task)]
+    last = _last_to_serve(served, coming)
     if last.stop_reason in _OFF_THE_NODE:
         return None if all(map(is_unplaceable, coming)) else last
     is_planned = last.stop_reason in _RESTARTS or _has_crashed_in_release(view, service, last)
     return last if coming and is_planned else None
+
+
+def _last_to_serve(served: Sequence[Task], coming: Sequence[Task]) -> Task:
+    """Return the one of a slot's stopped tasks that has had the clients last."""
+    # A node that comes back reports the end of its task long after another one has taken over.
+    last_start = max(task.status.started_at for task in served)
+    restarted = (task for task in served if task.stop_reason in _RESTARTS)
+    is_restarting = any(_has_outlived_creation(task, other) for task in restarted for other in coming)
+    lost = [task for task in served if task.stop_reason == StopReason.NODE_DOWN]
+    outdated = [task for task in lost if is_restarting or task.status.started_at < last_start]
+    recent = [task for task in served if task not in outdated]
+    # So can a replacement that has become needless, because the node of the task has returned.
+    needed = [task for task in recent if task.stop_reason != StopReason.NOT_NEEDED] or recent
+    return max(reversed(needed), key=lambda task: task.meta.updated_at)
+
+
+def _has_outlived_creation(task: Task, successor: Task) -> bool:
+    return not is_dead(task) or task.meta.updated_at >= successor.meta.created_at
 
 
 def _has_crashed_in_release(view: View, service: Service, task: Task) -> bool:

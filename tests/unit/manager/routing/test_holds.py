@@ -123,6 +123,15 @@ def test_late_end_of_a_needless_replacement_does_not_end_the_hold() -> None:
     assert awaited(world) == "t1"
 
 
+def test_late_end_of_a_lost_replacement_does_not_end_the_hold() -> None:
+    world = World(WEB, stopped(StopReason.UPDATE), NEXT)
+    lost = replace(stopped(StopReason.NODE_DOWN, 3), slot=NEXT.slot)
+    world.put(
+        replace(lost, status=replace(lost.status, started_at=1 << 61), meta=replace(lost.meta, updated_at=1 << 62))
+    )
+    assert awaited(world) == "t1"
+
+
 def test_hold_outlasts_the_task_history_and_ends_with_the_successor_or_the_service() -> None:
     world = World(WEB, stopped(StopReason.UPDATE), NEXT)
     world.delete(Task, "t1")

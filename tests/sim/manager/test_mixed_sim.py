@@ -45,7 +45,7 @@ def test_equal_nodes_keep_the_promises(seed: int) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", seeds("5,14,19,22,26,34,36,38,63,161,173"))
+@pytest.mark.parametrize("seed", seeds("5,14,19,22,26,34,36,38,63,73,161,173"))
 def test_broken_versions_do_not_serve_for_long(seed: int) -> None:
     check(BrokenSimulation(seed), f"--broken {seed}")
 

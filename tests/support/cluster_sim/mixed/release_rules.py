@@ -39,6 +39,7 @@ from tests.support.cluster_sim.mixed.specs import (
     can_work,
     image_of,
     label_of,
+    version_and_image,
     version_of,
 )
 from tests.support.cluster_sim.mixed.world import MixedWorld
@@ -200,7 +201,7 @@ class ReleaseRules:
 
 
 def _is_same(one: TaskSpec, other: TaskSpec) -> bool:
-    return (one.container.image, version_of(one)) == (other.container.image, version_of(other))
+    return version_and_image(one) == version_and_image(other)
 
 
 def _with_new_state(commit: Commit) -> list[Release]:

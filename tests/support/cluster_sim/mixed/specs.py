@@ -55,6 +55,10 @@ def version_of(spec: TaskSpec) -> int:
     return int(spec.container.env[0].removeprefix("VERSION="))
 
 
+def version_and_image(spec: TaskSpec) -> tuple[int, str]:
+    return version_of(spec), spec.container.image
+
+
 def cpus_of(spec: TaskSpec) -> int:
     reserved = spec.resources and spec.resources.reservations
     return reserved.nano_cpus // CPU if reserved else 0

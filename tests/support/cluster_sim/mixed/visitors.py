@@ -2,6 +2,9 @@
 
 No broken version fails most of them for more than 30 s before its revert begins, unless the plan has announced an
 outage, or a fault or a new leader hides it. No release passes that has made them all fail or hang.
+
+A second deployment may be the repair, and the errors of the first say nothing about it. So the time counts again from
+that deployment, and from when the tasks of the first have lost their clients.
 """
 
 from itertools import count
@@ -10,11 +13,11 @@ from core.clock import SECOND
 from core.model import Task
 from core.model.requests import RequestOutcome
 from core.settings.releases import State
-from manager.rules.releases import is_past_watch
+from manager.rules.releases import is_past_watch, unpacked
 from manager.workloads.autoscaler.readings import PERIOD, TaskLoad
 from tests.support.cluster_sim.mixed.addresses import Addresses
 from tests.support.cluster_sim.mixed.faults import Faults
-from tests.support.cluster_sim.mixed.specs import API, WEB, Image, image_of
+from tests.support.cluster_sim.mixed.specs import API, WEB, Image, image_of, version_and_image
 from tests.support.cluster_sim.mixed.world import MixedWorld
 from tests.support.memory.usage_reports import report_usage
 
@@ -42,6 +45,8 @@ class Visitors:
         """For how many seconds the present leader has seen all requests succeed, outside of releases."""
         self._led_since = 0
         self._was_broken = False
+        self._judged: tuple[int, bool] = (0, False)
+        """The newest release's number, and whether tasks of a superseded one serve."""
         self._report_requests()
         self._report_load()
 
@@ -58,6 +63,9 @@ class Visitors:
         if self._led_since != self._world.cluster.led_since:
             self._led_since = self._world.cluster.led_since
             self._worked = self._unexcused = 0
+        if successes < len(outcomes) and self._judged != (judged := self._judged_now()):
+            self._judged = judged
+            self._unexcused = 0
         self._worked += successes == len(outcomes) and self._is_after_success()
         self._world.visitors_fail = successes < len(outcomes)
         self._failures = 0 if successes else self._failures + 1
@@ -74,6 +82,15 @@ class Visitors:
             tasks.append(backends[turn % len(backends)])
         images = (image_of(task.spec) for task in tasks)
         return next((_FAILURES[image] for image in images if image in _FAILURES), RequestOutcome.SUCCESS)
+
+    def _judged_now(self) -> tuple[int, bool]:
+        release = self._world.newest_release()
+        wanted, earlier = unpacked(release.specs)
+        for name in (WEB, API):
+            own = {version_and_image(specs[name].task) for specs in (wanted, earlier) if name in specs}
+            if any(version_and_image(task.spec) not in own for task in self._addresses.tasks_of(name)):
+                return release.number, True
+        return release.number, False
 
     def _is_after_success(self) -> bool:
         return self._world.newest_release().state == State.SUCCEEDED

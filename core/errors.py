@@ -16,6 +16,7 @@ PyswarmError
 +-- Unavailable          a retry may succeed, perhaps on another manager
 |   +-- NotLeader        has the leader's address, if known
 |   +-- NoQuorum
+|   +-- Superseded       a recovery has replaced the server's cluster
 |   +-- Untrusted        the server's certificate is not valid for this cluster
 |   +-- ShuttingDown
 |   +-- Upgrading        the managers run different versions
@@ -27,6 +28,8 @@ PyswarmError
 """
 
 from collections.abc import Iterable
+
+from core.epochs import FIRST_EPOCH, Epoch
 
 LEAVE_DELETES = (
     "On a cluster's only manager, leaving deletes all services and secrets: copy the state folder first, and "
@@ -87,8 +90,8 @@ class FailedPrecondition(PyswarmError):
 class OldClusterAnswers(FailedPrecondition):
     def __init__(self, addresses: Iterable[str]) -> None:
         super().__init__(
-            f"the old cluster still answers at {', '.join(addresses)}, and two clusters would write to the same "
-            "backups. Switch its managers off first, or add --trial"
+            f"the old cluster still answers at {', '.join(addresses)}, and the new one would stop it. Switch its "
+            "managers off first, or add --trial"
         )
 
 
@@ -106,12 +109,15 @@ class PermissionDenied(PyswarmError):
 
 
 class Removed(PermissionDenied):
-    def __init__(self, node_id: str) -> None:
+    """`epoch` is that of the cluster that refuses the node."""
+
+    def __init__(self, node_id: str, epoch: Epoch = FIRST_EPOCH) -> None:
         super().__init__(
             f"node {node_id} was removed from the cluster; "
             "to bring it back, run `pyswarm leave --force` on it and join again"
         )
         self.node_id = node_id
+        self.epoch = epoch
 
 
 class Unauthenticated(PyswarmError):
@@ -132,6 +138,13 @@ class NotLeader(Unavailable):
     def __init__(self, leader: str = "") -> None:
         super().__init__(f"this manager is not the leader; ask {leader}" if leader else "the cluster has no leader")
         self.leader = leader
+
+
+class Superseded(Unavailable):
+    def __init__(self, epoch: Epoch) -> None:
+        place = f" at {', '.join(epoch.managers)}" if epoch.managers else ""
+        super().__init__(f"this manager belongs to a cluster that a recovery{place} has replaced")
+        self.epoch = epoch
 
 
 class NoQuorum(Unavailable):

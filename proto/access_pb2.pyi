@@ -37,6 +37,8 @@ class _AccessEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Access.ValueTy
     """For Raft's RPCs: callers with a manager's certificate that were not removed from the cluster. They need
     not be in the store, because a store that lags behind may not contain the leader yet.
     """
+    ANY_MANAGERS: _Access.ValueType  # 5
+    """callers with a manager's certificate, also removed ones; the handler decides whom to believe"""
 
 class Access(_Access, metaclass=_AccessEnumTypeWrapper): ...
 
@@ -51,6 +53,8 @@ MEMBERS: Access.ValueType  # 4
 """For Raft's RPCs: callers with a manager's certificate that were not removed from the cluster. They need
 not be in the store, because a store that lags behind may not contain the leader yet.
 """
+ANY_MANAGERS: Access.ValueType  # 5
+"""callers with a manager's certificate, also removed ones; the handler decides whom to believe"""
 Global___Access: _TypeAlias = Access  # noqa: Y015
 
 ACCESS_FIELD_NUMBER: _builtins.int

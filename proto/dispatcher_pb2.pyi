@@ -377,11 +377,14 @@ class Welcome(_message.Message):
     INFO_FIELD_NUMBER: _builtins.int
     TERM_FIELD_NUMBER: _builtins.int
     HAS_SAME_VERSION_FIELD_NUMBER: _builtins.int
+    EPOCH_FIELD_NUMBER: _builtins.int
     session_id: _builtins.str
     term: _builtins.int
     """the leader's Raft term"""
     has_same_version: _builtins.bool
     """without it, the leader sends only `info`, and the agent applies nothing else"""
+    epoch: _builtins.int
+    """`Cluster.epoch`; the agent refuses a leader of an earlier epoch than it knows"""
     @_builtins.property
     def info(self) -> Global___SessionInfo: ...
     def __init__(
@@ -391,10 +394,11 @@ class Welcome(_message.Message):
         info: Global___SessionInfo | None = ...,
         term: _builtins.int = ...,
         has_same_version: _builtins.bool = ...,
+        epoch: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["info", b"info"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_same_version", b"has_same_version", "info", b"info", "session_id", b"session_id", "term", b"term"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "has_same_version", b"has_same_version", "info", b"info", "session_id", b"session_id", "term", b"term"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -2149,6 +2149,7 @@ class Node(_message.Message):
     NAT_ADDRESS_FIELD_NUMBER: _builtins.int
     OTHER_VERSION_SINCE_FIELD_NUMBER: _builtins.int
     NEEDS_FIRST_HANDSHAKE_FIELD_NUMBER: _builtins.int
+    LEADER_FAULT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     role: _builtins.int
     certificate_expires_at: _builtins.int
@@ -2161,6 +2162,7 @@ class Node(_message.Message):
     nat_address: _builtins.str
     other_version_since: _builtins.int
     needs_first_handshake: _builtins.bool
+    leader_fault: _builtins.str
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -2215,10 +2217,11 @@ class Node(_message.Message):
         nat_address: _builtins.str = ...,
         other_version_since: _builtins.int = ...,
         needs_first_handshake: _builtins.bool = ...,
+        leader_fault: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["description", b"description", "manager", b"manager", "meta", b"meta", "spec", b"spec", "status", b"status", "tunnel", b"tunnel", "volumes", b"volumes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_due", b"certificate_due", "certificate_expires_at", b"certificate_expires_at", "certificate_issuer", b"certificate_issuer", "clock_difference", b"clock_difference", "clones", b"clones", "description", b"description", "engine_returned_at", b"engine_returned_at", "id", b"id", "machine_id", b"machine_id", "manager", b"manager", "meta", b"meta", "nat_address", b"nat_address", "needs_first_handshake", b"needs_first_handshake", "network_errors", b"network_errors", "never_manager", b"never_manager", "other_version_since", b"other_version_since", "port_errors", b"port_errors", "returned_at", b"returned_at", "role", b"role", "route_errors", b"route_errors", "spec", b"spec", "status", b"status", "tunnel", b"tunnel", "unreachable_peers", b"unreachable_peers", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_due", b"certificate_due", "certificate_expires_at", b"certificate_expires_at", "certificate_issuer", b"certificate_issuer", "clock_difference", b"clock_difference", "clones", b"clones", "description", b"description", "engine_returned_at", b"engine_returned_at", "id", b"id", "leader_fault", b"leader_fault", "machine_id", b"machine_id", "manager", b"manager", "meta", b"meta", "nat_address", b"nat_address", "needs_first_handshake", b"needs_first_handshake", "network_errors", b"network_errors", "never_manager", b"never_manager", "other_version_since", b"other_version_since", "port_errors", b"port_errors", "returned_at", b"returned_at", "role", b"role", "route_errors", b"route_errors", "spec", b"spec", "status", b"status", "tunnel", b"tunnel", "unreachable_peers", b"unreachable_peers", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3368,6 +3371,9 @@ class Cluster(_message.Message):
     TIME_FIELD_NUMBER: _builtins.int
     CONVERSION_FIELD_NUMBER: _builtins.int
     MIGRATING_FROM_FIELD_NUMBER: _builtins.int
+    EPOCH_FIELD_NUMBER: _builtins.int
+    FOUNDER_FIELD_NUMBER: _builtins.int
+    FORMER_MANAGERS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     unlock_key: _builtins.bytes
     format: _builtins.int
@@ -3378,6 +3384,8 @@ class Cluster(_message.Message):
     former_heartbeat_period: _builtins.int
     heartbeat_lowered_at: _builtins.int
     migrating_from: _builtins.int
+    epoch: _builtins.int
+    founder: _builtins.str
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -3394,6 +3402,8 @@ class Cluster(_message.Message):
     def time(self) -> Global___ClusterTime: ...
     @_builtins.property
     def conversion(self) -> Global___Conversion: ...
+    @_builtins.property
+    def former_managers(self) -> _containers.RepeatedCompositeFieldContainer[Global___FormerManager]: ...
     def __init__(
         self,
         *,
@@ -3414,14 +3424,48 @@ class Cluster(_message.Message):
         time: Global___ClusterTime | None = ...,
         conversion: Global___Conversion | None = ...,
         migrating_from: _builtins.int = ...,
+        epoch: _builtins.int = ...,
+        founder: _builtins.str = ...,
+        former_managers: _abc.Iterable[Global___FormerManager] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["conversion", b"conversion", "meta", b"meta", "root_ca", b"root_ca", "spec", b"spec", "time", b"time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "conversion", b"conversion", "data_path_port", b"data_path_port", "format", b"format", "former_heartbeat_period", b"former_heartbeat_period", "former_nodes", b"former_nodes", "heartbeat_lowered_at", b"heartbeat_lowered_at", "id", b"id", "meta", b"meta", "migrating_from", b"migrating_from", "removed_nodes", b"removed_nodes", "restored_at", b"restored_at", "root_ca", b"root_ca", "spec", b"spec", "subnet_size", b"subnet_size", "time", b"time", "unlock_key", b"unlock_key"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "conversion", b"conversion", "data_path_port", b"data_path_port", "epoch", b"epoch", "format", b"format", "former_heartbeat_period", b"former_heartbeat_period", "former_managers", b"former_managers", "former_nodes", b"former_nodes", "founder", b"founder", "heartbeat_lowered_at", b"heartbeat_lowered_at", "id", b"id", "meta", b"meta", "migrating_from", b"migrating_from", "removed_nodes", b"removed_nodes", "restored_at", b"restored_at", "root_ca", b"root_ca", "spec", b"spec", "subnet_size", b"subnet_size", "time", b"time", "unlock_key", b"unlock_key"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Cluster: _TypeAlias = Cluster  # noqa: Y015
+
+@_typing.final
+class FormerManager(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    HOSTNAME_FIELD_NUMBER: _builtins.int
+    ADDR_FIELD_NUMBER: _builtins.int
+    EPOCH_FIELD_NUMBER: _builtins.int
+    HAS_RETURNED_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    hostname: _builtins.str
+    addr: _builtins.str
+    epoch: _builtins.int
+    has_returned: _builtins.bool
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        hostname: _builtins.str = ...,
+        addr: _builtins.str = ...,
+        epoch: _builtins.int = ...,
+        has_returned: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addr", b"addr", "epoch", b"epoch", "has_returned", b"has_returned", "hostname", b"hostname", "id", b"id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FormerManager: _TypeAlias = FormerManager  # noqa: Y015
 
 @_typing.final
 class ClusterTime(_message.Message):

@@ -50,6 +50,20 @@ class ClusterTime:
 
 
 @dataclass(frozen=True, slots=True)
+class FormerManager:
+    """A removed node that has been a manager."""
+
+    id: str = ""
+    hostname: str = ""
+    addr: str = ""
+    """host:port, if a recovery has removed it."""
+    epoch: int = 0
+    """The epoch of the recovery that has removed it; 0 after `node rm`."""
+    has_returned: bool = False
+    """Whether it has recently called or responded."""
+
+
+@dataclass(frozen=True, slots=True)
 class Cluster:
     id: str = ""
     meta: Meta = field(default_factory=Meta)
@@ -81,6 +95,11 @@ class Cluster:
     """None until the first step of the clock or cold start."""
     conversion: Conversion | None = None
     """None unless networks are being encrypted, or a node blocks their conversion."""
+    epoch: int = 0
+    founder: str = ""
+    """`epoch` and `founder` are the first two fields of `core.epochs.Epoch`."""
+    former_managers: tuple[FormerManager, ...] = ()
+    """The most recently removed ones."""
 
     @property
     def is_of_newer_version(self) -> bool:

@@ -1,6 +1,7 @@
 """A node, as the managers store it. Times are nanoseconds since the epoch; 0 means none."""
 
 from dataclasses import dataclass, field
+from enum import StrEnum
 
 from core.model.meta import Meta
 from core.model.network import NetworkError
@@ -10,6 +11,13 @@ from core.model.states import Role
 from core.model.status import ManagerStatus, NodeDescription, NodeStatus, PortError, ReportCode
 from core.model.tunnels import Tunnel
 from core.model.volume_messages import NodeVolumes
+
+
+class LeaderFault(StrEnum):
+    DEAF = "deaf"
+    """Other managers respond to the leader, but their sessions do not reach it."""
+    STARVED = "starved"
+    """The leader gets too little CPU time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +65,8 @@ class Node:
     """The address from which the node has connected to the leader, unless it is one of the host's own."""
     other_version_since: int = 0
     """Since when (ns) the node has another version than the leader, so that it learns of no change; else 0."""
+    leader_fault: str = ""
+    """Empty in the store. The control API adds the `LeaderFault` that the node finds in itself while it leads."""
 
     @property
     def has_hung_disk(self) -> bool:

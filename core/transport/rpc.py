@@ -9,10 +9,12 @@ from typing import NoReturn
 import grpc
 
 from core import errors
+from core.epochs import FIRST_EPOCH, Epoch
 from core.words import shortened
 
 LEADER_KEY = "pyswarm-leader"
 REMOVED_KEY = "pyswarm-removed"
+EPOCH_KEY = "pyswarm-epoch"
 UPGRADING_KEY = "pyswarm-upgrading"
 ANSWER_KEY = "pyswarm-answer"
 _MAX_MESSAGE = 2000
@@ -45,7 +47,9 @@ async def abort(context: grpc.aio.ServicerContext[object, object], error: errors
     if isinstance(error, errors.NotLeader):
         metadata = (*metadata, (LEADER_KEY, error.leader))
     elif isinstance(error, errors.Removed):
-        metadata = (*metadata, (REMOVED_KEY, error.node_id))
+        metadata = (*metadata, (REMOVED_KEY, error.node_id), (EPOCH_KEY, error.epoch.to_text()))
+    elif isinstance(error, errors.Superseded):
+        metadata = (*metadata, (EPOCH_KEY, error.epoch.to_text()))
     elif isinstance(error, errors.Upgrading):
         metadata = (*metadata, (UPGRADING_KEY, "1"))
     # gRPC keeps the error in a reference cycle. With its traceback, the call's objects would stay in memory too.
@@ -60,7 +64,9 @@ def error_of(failure: grpc.aio.AioRpcError) -> errors.PyswarmError:
     if metadata is not None and LEADER_KEY in metadata:
         return errors.NotLeader(str(metadata[LEADER_KEY]))
     if metadata is not None and REMOVED_KEY in metadata:
-        return errors.Removed(str(metadata[REMOVED_KEY]))
+        return errors.Removed(str(metadata[REMOVED_KEY]), _epoch_in(metadata))
+    if metadata is not None and EPOCH_KEY in metadata:
+        return errors.Superseded(_epoch_in(metadata))
     message = failure.details() or failure.code().name
     if metadata is not None and UPGRADING_KEY in metadata:
         return errors.Upgrading(message)
@@ -68,6 +74,13 @@ def error_of(failure: grpc.aio.AioRpcError) -> errors.PyswarmError:
         return errors.Untrusted(unverified[1])
     kind = _BY_CODE.get(failure.code(), errors.Unavailable)
     return kind(message)
+
+
+def _epoch_in(metadata: grpc.aio.Metadata) -> Epoch:
+    try:
+        return Epoch.from_text(str(metadata[EPOCH_KEY]))
+    except KeyError, ValueError:
+        return FIRST_EPOCH
 
 
 def error_with(code: str, message: str) -> errors.PyswarmError:

@@ -14,7 +14,7 @@ def authorize(view: View, identity: NodeIdentity, access: Access.ValueType) -> N
     Raises Removed if the node was removed from the cluster. Raises Unavailable if the node is not in this manager's
     store yet.
     """
-    if access not in (access_pb2.NODES, access_pb2.MANAGERS, access_pb2.MEMBERS):
+    if access not in (access_pb2.NODES, access_pb2.MANAGERS, access_pb2.MEMBERS, access_pb2.ANY_MANAGERS):
         raise PermissionDenied("no node may make this call")
     if access != access_pb2.NODES and identity.role is not Role.MANAGER:
         raise PermissionDenied(f"node {identity.node_id} is a worker; only managers may make this call")
@@ -22,9 +22,9 @@ def authorize(view: View, identity: NodeIdentity, access: Access.ValueType) -> N
     if cluster is not None:
         if identity.cluster_id != cluster.id:
             raise PermissionDenied(f"node {identity.node_id} belongs to another cluster")
-        if identity.node_id in cluster.removed_nodes:
+        if identity.node_id in cluster.removed_nodes and access != access_pb2.ANY_MANAGERS:
             raise Removed(identity.node_id)
-    if access == access_pb2.MEMBERS:
+    if access in (access_pb2.MEMBERS, access_pb2.ANY_MANAGERS):
         return
     node = view.node(identity.node_id)
     if node is None:

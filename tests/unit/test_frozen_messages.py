@@ -8,10 +8,10 @@ from google.protobuf import descriptor_pool
 from google.protobuf.descriptor import Descriptor, MethodDescriptor
 
 from core.formats import FORMAT
-from proto import ca_pb2, control_pb2, raft_pb2
+from proto import ca_pb2, control_pb2, epochs_pb2, raft_pb2
 from tests.support.servers.versions import PROJECT, unpack_last_release
 
-__all__ = ["ca_pb2", "control_pb2", "raft_pb2"]  # importing them registers their descriptors
+__all__ = ["ca_pb2", "control_pb2", "epochs_pb2", "raft_pb2"]  # importing them registers their descriptors
 PAGE = (PROJECT / "docs/internals/formats.md").read_text()
 FROZEN = Path(__file__).with_name("frozen_messages.txt")
 """A line for each RPC and field. Add lines to it, but change none."""

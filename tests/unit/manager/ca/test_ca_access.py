@@ -25,6 +25,10 @@ from tests.support.memory.one_manager import OneManager
 MANAGER, WORKER, REMOVED = "m" * 25, "w" * 25, "r" * 25
 METHODS = [method for method in all_methods() if required_access(method.path) != access_pb2.ANYONE]
 each_rpc = pytest.mark.parametrize("method", METHODS, ids=lambda method: method.path)
+each_rpc_of_the_cluster = pytest.mark.parametrize(
+    "method", [item for item in METHODS if item.path != "/pyswarm.v1.Epochs/Compare"], ids=lambda method: method.path
+)
+"""A removed manager may compare epochs. `manager.rules.epochs` decides whether it is believed."""
 
 
 @dataclass
@@ -108,14 +112,14 @@ async def test_CA_04_certificate_that_is_not_valid_yet_is_refused(served: Served
     assert isinstance(await served.attempt(early, method), Unavailable)
 
 
-@each_rpc
+@each_rpc_of_the_cluster
 async def test_CA_10_removed_node_is_refused(served: Served, method: Method) -> None:
     refusal = await served.attempt(served.issuer.credentials(REMOVED, Role.MANAGER), method)
     assert isinstance(refusal, Removed)
     assert "was removed" in refusal.message
 
 
-@each_rpc
+@each_rpc_of_the_cluster
 async def test_CA_04_removal_applies_to_open_connections(served: Served, method: Method) -> None:
     async with served.issuer.credentials(MANAGER, Role.MANAGER).channel(served.address) as channel:
         await call(channel, method)
@@ -144,7 +148,7 @@ async def test_CA_04_demotion_applies_to_open_connections(served: Served, method
 @each_rpc
 async def test_CA_04_unknown_node_must_retry(served: Served, method: Method) -> None:
     refusal = await served.attempt(served.issuer.credentials("u" * 25, Role.MANAGER), method)
-    if required_access(method.path) == access_pb2.MEMBERS:
+    if required_access(method.path) in (access_pb2.MEMBERS, access_pb2.ANY_MANAGERS):
         assert refusal is None
     else:
         assert isinstance(refusal, Unavailable)

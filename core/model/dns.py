@@ -5,6 +5,8 @@ from typing import Protocol
 
 from core.model.network import NetworkError
 
+RESOLVER = "127.0.0.11"
+"""The address of Docker's DNS server in a container. Many configurations name it."""
 SEARCH_DOMAIN = "pyswarm.internal"
 """Each name of a container's networks also resolves in this domain."""
 

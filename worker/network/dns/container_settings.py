@@ -10,7 +10,8 @@ from ipaddress import ip_address, ip_network
 from itertools import dropwhile
 
 from core.model import DNSConfig
-from core.model.dns import SEARCH_DOMAIN
+from core.model.dns import RESOLVER, SEARCH_DOMAIN
+from worker.network.rtnetlink import IPAddress
 from worker.network.state import KnownNetwork
 
 _NDOTS = "ndots:"
@@ -23,7 +24,7 @@ def engine_settings(own: DNSConfig, networks: Sequence[KnownNetwork], defaults: 
 
     If `ndots` is set, the engine passes on no name without a dot, such as `db`. The container then needs SEARCH_DOMAIN.
     """
-    servers = tuple(dropwhile(lambda server: _is_outside(server, networks), own.nameservers))
+    servers = tuple(dropwhile(lambda server: _is_outside(server, networks), _other_servers(own.nameservers, networks)))
     options = own.options or defaults.options
     ndots = [option.removeprefix(_NDOTS) for option in options if option.startswith(_NDOTS)]
     if not ndots:
@@ -51,7 +52,7 @@ def forwarded_servers(
     peers = (peer for network in networks if not network.settings.ingress for peer in network.peers.values())
     local = {ip_address(address) for peer in peers if peer.node_id == node_id for address in peer.addresses}
     found = []
-    for server in own:
+    for server in _other_servers(own, networks):
         is_local = ip_address(server) in local
         if not (is_local or _is_outside(server, networks)):
             break
@@ -60,10 +61,22 @@ def forwarded_servers(
     return tuple(found)
 
 
-def _is_outside(server: str, networks: Iterable[KnownNetwork]) -> bool:
+def _other_servers(servers: Iterable[str], networks: Iterable[KnownNetwork]) -> list[str]:
+    """Return the servers without the container's resolver and the relay, which would forward queries to themselves."""
+    gateways = (subnet.gateway for network in networks for subnet in network.settings.subnets)
+    resolvers = set(map(_plain, (RESOLVER, *gateways)))
+    return [server for server in servers if _plain(server) not in resolvers]
+
+
+def _plain(server: str) -> IPAddress:
+    """Return the server's address, as IPv4 if it is written like `::ffff:192.0.2.1`."""
     address = ip_address(server)
+    return getattr(address, "ipv4_mapped", None) or address
+
+
+def _is_outside(server: str, networks: Iterable[KnownNetwork]) -> bool:
+    address = _plain(server)
     subnets = (subnet.subnet for network in networks for subnet in network.settings.subnets)
-    address = getattr(address, "ipv4_mapped", None) or address
     return not (address.is_loopback or address.is_unspecified) and not any(
         address in ip_network(subnet) for subnet in subnets
     )

@@ -10,6 +10,8 @@ from worker.network.dns.zones import dns_clients, zones
 from worker.network.state import Networks
 
 OUTSIDE = "192.0.2.53"
+ITSELF = ("127.0.0.11", "::ffff:127.0.0.11", "0:0:0:0:0:FFFF:7f00:b", "10.0.1.1", "::ffff:10.0.2.1")
+"""The addresses of a container's own resolver, and of the relay behind it."""
 
 
 def lookup(networks: Networks, source: str, name: str) -> tuple[str, ...] | None:
@@ -113,6 +115,9 @@ def test_each_address_of_a_container_has_a_reverse_name() -> None:
         (False, ("0.0.0.0", "::ffff:127.0.0.1"), (), ("0.0.0.0", "::ffff:127.0.0.1")),
         (False, ("10.0.3.3", OUTSIDE), (OUTSIDE,), ()),
         (False, ("10.0.2.3",), (), ("10.0.2.3",)),
+        *((False, (itself,), (), ()) for itself in ITSELF),
+        *((False, (itself, OUTSIDE), (OUTSIDE,), ()) for itself in ITSELF),
+        (False, ("127.0.0.1", "127.0.0.11", OUTSIDE), (), ("127.0.0.1", OUTSIDE)),
     ],
 )
 def test_servers_are_divided_between_the_relay_and_the_engine(internal, own, forwarded, of_engine) -> None:

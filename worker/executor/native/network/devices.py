@@ -15,7 +15,7 @@ from pathlib import Path
 from core.linux import netlink
 from core.linux.netlink import ACKNOWLEDGE, NESTED, pack_attribute
 from core.linux.nftables import Nftables
-from worker.executor.native.network.names import RESOLVER
+from core.model.dns import RESOLVER
 from worker.executor.native.network.record import Link, Record
 from worker.executor.native.network.rules import resolver_rules
 from worker.network import rtnetlink

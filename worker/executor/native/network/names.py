@@ -3,9 +3,8 @@
 from collections.abc import Iterable, Sequence
 
 from core.model import DNSConfig
+from core.model.dns import RESOLVER
 
-RESOLVER = "127.0.0.11"
-"""The address of Docker's DNS server in a container. Many configurations name it."""
 LOCAL_HOSTS = """\
 127.0.0.1\tlocalhost
 ::1\tlocalhost ip6-localhost ip6-loopback

@@ -5,8 +5,8 @@ from collections.abc import Collection, Iterable, Iterator
 from core.host_addresses import is_loopback, is_wildcard
 from core.linux.filter_tables import Table
 from core.model import Protocol
+from core.model.dns import RESOLVER
 from core.ports import DNS_PORT
-from worker.executor.native.network.names import RESOLVER
 from worker.executor.native.network.record import Record
 from worker.network.plan import BRIDGE_PREFIX, DEFAULT_BRIDGE
 

@@ -1869,6 +1869,7 @@ class NodeDescription(_message.Message):
     SHORTAGES_FIELD_NUMBER: _builtins.int
     OVERLOADS_FIELD_NUMBER: _builtins.int
     FAR_NODES_FIELD_NUMBER: _builtins.int
+    HOST_USE_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     engine_version: _builtins.str
     engine_error: _builtins.str
@@ -1909,6 +1910,8 @@ class NodeDescription(_message.Message):
     def overloads(self) -> _containers.RepeatedCompositeFieldContainer[Global___Overload]: ...
     @_builtins.property
     def far_nodes(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]: ...
+    @_builtins.property
+    def host_use(self) -> Global___HostUse: ...
     def __init__(
         self,
         *,
@@ -1936,14 +1939,64 @@ class NodeDescription(_message.Message):
         shortages: _abc.Iterable[_builtins.str] | None = ...,
         overloads: _abc.Iterable[Global___Overload] | None = ...,
         far_nodes: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        host_use: Global___HostUse | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["platform", b"platform", "resources", b"resources"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["host_use", b"host_use", "platform", b"platform", "resources", b"resources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_issuer", b"certificate_issuer", "daemon_errors", b"daemon_errors", "data_path_addr", b"data_path_addr", "encryption_problem", b"encryption_problem", "engine_error", b"engine_error", "engine_features", b"engine_features", "engine_labels", b"engine_labels", "engine_version", b"engine_version", "far_nodes", b"far_nodes", "format", b"format", "host_routes", b"host_routes", "host_subnets", b"host_subnets", "hostname", b"hostname", "network_features", b"network_features", "network_problems", b"network_problems", "overloads", b"overloads", "platform", b"platform", "plugins", b"plugins", "reports", b"reports", "resources", b"resources", "shortages", b"shortages", "trust_root", b"trust_root", "version", b"version", "volume_features", b"volume_features"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_issuer", b"certificate_issuer", "daemon_errors", b"daemon_errors", "data_path_addr", b"data_path_addr", "encryption_problem", b"encryption_problem", "engine_error", b"engine_error", "engine_features", b"engine_features", "engine_labels", b"engine_labels", "engine_version", b"engine_version", "far_nodes", b"far_nodes", "format", b"format", "host_routes", b"host_routes", "host_subnets", b"host_subnets", "host_use", b"host_use", "hostname", b"hostname", "network_features", b"network_features", "network_problems", b"network_problems", "overloads", b"overloads", "platform", b"platform", "plugins", b"plugins", "reports", b"reports", "resources", b"resources", "shortages", b"shortages", "trust_root", b"trust_root", "version", b"version", "volume_features", b"volume_features"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___NodeDescription: _TypeAlias = NodeDescription  # noqa: Y015
+
+@_typing.final
+class HostUse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PORTS_FIELD_NUMBER: _builtins.int
+    VNIS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def ports(self) -> _containers.RepeatedCompositeFieldContainer[Global___UsedPort]: ...
+    @_builtins.property
+    def vnis(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
+    def __init__(
+        self,
+        *,
+        ports: _abc.Iterable[Global___UsedPort] | None = ...,
+        vnis: _abc.Iterable[_builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ports", b"ports", "vnis", b"vnis"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___HostUse: _TypeAlias = HostUse  # noqa: Y015
+
+@_typing.final
+class UsedPort(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PORT_FIELD_NUMBER: _builtins.int
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    IS_SSH_FIELD_NUMBER: _builtins.int
+    port: _builtins.int
+    address: _builtins.str
+    is_ssh: _builtins.bool
+    def __init__(
+        self,
+        *,
+        port: _builtins.int = ...,
+        address: _builtins.str = ...,
+        is_ssh: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "is_ssh", b"is_ssh", "port", b"port"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UsedPort: _TypeAlias = UsedPort  # noqa: Y015
 
 @_typing.final
 class Overload(_message.Message):
@@ -2076,11 +2129,13 @@ class PortError(_message.Message):
     PROTOCOL_FIELD_NUMBER: _builtins.int
     HOST_IP_FIELD_NUMBER: _builtins.int
     TAKEOVER_FIELD_NUMBER: _builtins.int
+    OWNER_FIELD_NUMBER: _builtins.int
     published_port: _builtins.int
     message: _builtins.str
     protocol: _builtins.int
     host_ip: _builtins.str
     takeover: _builtins.str
+    owner: _builtins.str
     def __init__(
         self,
         *,
@@ -2089,10 +2144,11 @@ class PortError(_message.Message):
         protocol: _builtins.int = ...,
         host_ip: _builtins.str = ...,
         takeover: _builtins.str = ...,
+        owner: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["host_ip", b"host_ip", "message", b"message", "protocol", b"protocol", "published_port", b"published_port", "takeover", b"takeover"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["host_ip", b"host_ip", "message", b"message", "owner", b"owner", "protocol", b"protocol", "published_port", b"published_port", "takeover", b"takeover"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -145,6 +145,7 @@ lazy from core.model.states import (
 lazy from core.model.status import (
     ContainerStatus,
     HiddenFiles,
+    HostUse,
     JobStatus,
     ManagerStatus,
     NodeDescription,
@@ -162,6 +163,7 @@ lazy from core.model.status import (
     UpdateDetails,
     UpdateFailure,
     UpdateStatus,
+    UsedPort,
 )
 lazy from core.model.task import FailureStreak, MainTask, Peers, Task
 lazy from core.model.teams import (

@@ -39,9 +39,11 @@ class ReportCode(StrEnum):
     """Like DATA_PATH, but some packets pass."""
     RELAY_PORT = "relay-port"
     """This node cannot connect to the relays of the nodes with the `ids`."""
+    NO_INGRESS = "no-ingress"
+    """This node cannot set up the ingress network, so probes say nothing about the paths to it."""
 
 
-LINK_FAULTS = (ReportCode.LARGE_PACKETS, ReportCode.DATA_PATH)
+LINK_FAULTS = (ReportCode.LARGE_PACKETS, ReportCode.DATA_PATH, ReportCode.NO_INGRESS)
 """Without ids, these reports show that the fault is the node's own, not that of a partner."""
 MTU_REMEDY = (
     "find the path's MTU with `tracepath`, and repair the link or the firewall that drops them; or create the "
@@ -94,6 +96,25 @@ class NodeReport:
 
 
 @dataclass(frozen=True, slots=True)
+class UsedPort:
+    """A TCP port on which another program of a node's host listens."""
+
+    port: int = 0
+    address: str = ""
+    is_ssh: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class HostUse:
+    """The numbers that other programs have taken on a node's host."""
+
+    ports: tuple[UsedPort, ...] = ()
+    """Those of SSH servers, and those among the automatic ports."""
+    vnis: tuple[int, ...] = ()
+    """The ids of VXLAN devices."""
+
+
+@dataclass(frozen=True, slots=True)
 class NodeDescription:
     """Nodes describe themselves, so these fields must not be used for access control."""
 
@@ -139,6 +160,7 @@ class NodeDescription:
     overloads: tuple[Overload, ...] = ()
     far_nodes: frozendict[str, int] = frozendict()
     """The round trips (ns) to those of the node's partners that are far away, by hostname."""
+    host_use: HostUse = field(default_factory=HostUse)
 
     @property
     def has_other_version(self) -> bool:
@@ -180,6 +202,8 @@ class PortError:
     host_ip: str = ""
     takeover: str = ""
     """A `core.settings.port_handover.Takeover`, if this is no error but the report of a takeover."""
+    owner: str = ""
+    """The program for which the node keeps the port free. The message then says how to hand the port over."""
 
     @property
     def binding(self) -> Binding:

@@ -1,5 +1,6 @@
 """The names of nodes, and whether nodes can run tasks."""
 
+from core.clock import SETTLING_TIME
 from core.model import Availability, Node, NodeState, Silence
 from core.model.network import PROBES
 from core.model.tunnels import PORT, WIREGUARD
@@ -70,8 +71,18 @@ def end_of_silence(view: View, node: Node, silence: Silence) -> int:
     tasks wait at least until its clock is trusted.
     """
     end = node.status.down_since + _length_of(view, silence)
-    is_refused = 0 < node.certificate_expires_at <= node.status.down_since
-    return max(end, time_of_cluster(view).trusted_at) if is_refused else end
+    return max(end, time_of_cluster(view).trusted_at) if _is_refused(node) else end
+
+
+def may_be_sound(view: View, node: Node) -> bool:
+    """Return whether the node may be silent only because the leader's clock is ahead, or was until a moment ago."""
+    has_stepped = time_of_cluster(view).trusted_at - SETTLING_TIME > node.status.down_since
+    return is_silent(node) and (_is_refused(node) or has_stepped)
+
+
+def _is_refused(node: Node) -> bool:
+    """Return whether the leader took the node's certificate for expired when the node went down."""
+    return 0 < node.certificate_expires_at <= node.status.down_since
 
 
 def _length_of(view: View, silence: Silence) -> int:

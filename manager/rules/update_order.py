@@ -27,6 +27,7 @@ from manager.rules.bindings import absent_volume, exclusive_volumes
 from manager.rules.clients import listens, open_ports_of
 from manager.rules.impairments import hang_of
 from manager.rules.members import quorum_of
+from manager.rules.nodes import may_be_sound
 from manager.rules.paths import is_only_place
 from manager.rules.release_contents import index_of
 from manager.rules.releases import has_mark, member_of, safe_release_of, services_of, unpacked
@@ -279,6 +280,8 @@ def may_run_twice(view: View, service: Service, task: Task) -> bool:
 
 def _is_on_failed_node(view: View, task: Task) -> bool:
     node = view.node(task.node_id)
+    if node is not None and may_be_sound(view, node):
+        return False
     return node is None or node.status.state is NodeState.DOWN or hang_of(node) is not None
 
 

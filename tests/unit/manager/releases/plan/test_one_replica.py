@@ -5,11 +5,13 @@ from dataclasses import replace
 
 import pytest
 
+from core.clock import SECOND
 from core.model import Availability, ServiceSpec, Task, TaskState
 from core.settings import autoscale
 from core.settings.releases import Method, State
 from manager.releases.steps import cancel_release
 from manager.rules.releases import newest_release
+from tests.support.memory.clock_steps import step_clock
 from tests.support.memory.releases import SAFE_UPDATE
 from tests.support.memory.site import Site, app
 from tests.support.memory.stalling import Stalling
@@ -102,3 +104,18 @@ def test_replacement_starts_beside_the_task_of_a_silent_node():
     site.deploy(web("slow:2"), **NO_ORDER)
     site.stall(started(site)[0].node_id)
     assert most_at_once(site, 5) == 2
+
+
+def test_replica_does_not_run_twice_because_the_clock_of_the_leader_is_ahead():
+    days = 24 * 3600
+    site = Stalling()
+    site.deploy(web("slow:2"), **NO_ORDER)
+    (task,) = started(site)
+    site.change_node(task.node_id, certificate_expires_at=site.now + 50 * days * SECOND)
+    step_clock(site, 80 * days)
+    site.stall(task.node_id)
+    assert most_at_once(site, 30) == 1
+    step_clock(site, -80 * days)
+    assert most_at_once(site, 2) == 1
+    site.resume(task.node_id)
+    assert site.wanted("web") == [task.id]

@@ -22,7 +22,7 @@ from manager.scheduler.requirements import current_requirements
 from manager.scheduler.sidecars import joint_requirements
 from manager.state.store import View
 from manager.stops.gate import reason_to_leave, why_must_stay
-from manager.stops.guards import Awaited, stops_without_successor
+from manager.stops.guards import Awaited, Wait, stops_without_successor
 
 
 class Fate(Enum):
@@ -36,6 +36,8 @@ class Fate(Enum):
     """The task moves, and its service is down meanwhile."""
     STAYS = auto()
     """The task runs on, because no node can take its successor."""
+    INTERRUPTED_LATER = auto()
+    """Like STAYS, but its service is down for a moment once a node can."""
     FINISHES = auto()
     MOVES = auto()
 
@@ -176,14 +178,22 @@ def _fate(view: View, service: Service, task: Task, reason: StopReason, placed: 
         return Fate.ENDS
     wait = why_must_stay(view, task, reason)
     stops = wait is None or stops_without_successor(view, service, reason)
+    interrupts = _interrupts(view, service, task, wait)
+    if task.id not in placed.all and stops:
+        return Fate.LACKS_NODE
     if task.id not in placed.all:
-        return Fate.LACKS_NODE if stops else Fate.STAYS
+        return Fate.INTERRUPTED_LATER if interrupts else Fate.STAYS
     if stops and task.id in placed.contested:
         return Fate.COMPETES
+    return Fate.INTERRUPTED if interrupts else Fate.MOVES
+
+
+def _interrupts(view: View, service: Service, task: Task, wait: Wait | None) -> bool:
+    """Return whether the service is down while the task moves. `wait` is what the task's stop waits for."""
     if wait is not None and moves_start_first(view, service, task):
-        return Fate.MOVES
+        return False
     takes_turns = wait is not None and wait.awaited is Awaited.SUCCESSOR and is_safe(view, service)
-    return Fate.INTERRUPTED if _stops_all(view, service, task.node_id, takes_turns) else Fate.MOVES
+    return _stops_all(view, service, task.node_id, takes_turns)
 
 
 def _stops_all(view: View, service: Service, node_id: str, takes_turns: bool) -> bool:

@@ -21,16 +21,17 @@ from manager.state.store import View
 from manager.storage.paths import advice
 from manager.storage.volumes.problems import homed_on
 
+_STAYS = (
+    "{host} no longer meets the constraints of {names}, but the tasks keep running there until another node can "
+    "take them"
+)
 _WARNINGS = {
     Fate.LACKS_NODE: (HazardCode.STOPPED, "no other node can take the tasks of {names}, so they stop"),
     Fate.COMPETES: (HazardCode.STOPPED, "the other nodes lack room for all tasks, so those of {names} may stop"),
     Fate.ENDS: (HazardCode.STOPPED, "the tasks of {names} on {host} stop, and are not replaced"),
     Fate.INTERRUPTED: (HazardCode.RESTARTED, "down for a moment, while the tasks on {host} move: {names}"),
-    Fate.STAYS: (
-        HazardCode.LEFT_OVER,
-        "{host} no longer meets the constraints of {names}, but the tasks keep running there until another node can "
-        "take them",
-    ),
+    Fate.STAYS: (HazardCode.LEFT_OVER, _STAYS),
+    Fate.INTERRUPTED_LATER: (HazardCode.LEFT_OVER, f"{_STAYS}, and are down for a moment when they move"),
     Fate.FINISHES: (HazardCode.LEFT_OVER, "the running tasks of {names} finish on {host} first"),
     Fate.MOVES: (HazardCode.MOVED, "the tasks of {names} on {host} move to other nodes"),
 }
@@ -44,7 +45,7 @@ def update(view: View, proposal: Proposal) -> Iterator[Hazard]:
     if node.spec.availability is Availability.DRAIN:
         of_data = list(_data_of_drain(view, node))
     else:
-        stopping = (item for item in leaving if item.fate not in (Fate.STAYS, Fate.FINISHES))
+        stopping = (item for item in leaving if item.fate not in (Fate.STAYS, Fate.INTERRUPTED_LATER, Fate.FINISHES))
         of_data = [hazard for item in stopping for hazard in unmet_constraints(view, item.service, item.task, node)]
     yield from _with_departures(of_data, leaving, node)
 

@@ -55,7 +55,8 @@ class Announcements:
         rebalance = self._view.service(task.service_id).rebalance
         if rebalance is not None and not rebalance.completed_at and self._rebalances[task.service_name]:
             return "a rebalance"
-        return "a node's change" if self._warns(task, HazardCode.RESTARTED, task.node_id) else ""
+        texts = (text for _, text in self._warnings.get(task.node_id, ()) if task.service_name in text)
+        return "a node's change" if any("down for a moment" in text for text in texts) else ""
 
     def volume_operation_of(self, task: Task) -> str:
         """Return the running operation that needs the task's volume at rest. The user has asked for that."""

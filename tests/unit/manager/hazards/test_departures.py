@@ -58,6 +58,16 @@ def test_warning_matches_the_outcome(service: ServiceSpec, spec: NodeSpec, has_o
     assert announced == {("web", outcome)}
 
 
+@pytest.mark.parametrize(("service", "is_down"), [(worker(), True), (published_web(), False)])
+def test_warning_about_a_task_that_stays_names_the_outage_of_its_later_move(service: ServiceSpec, is_down: bool):
+    site = Stalling()
+    site.change_node("node-0", spec=NodeSpec(), role=Role.WORKER)
+    site.change_node("node-1", spec=DRAINED)
+    site.deploy(on_workers(service))
+    (hazard,) = hazards_of(site.store, change_of(site, "node-0", PROMOTED))
+    assert hazard.message.endswith("down for a moment when they move") == is_down
+
+
 def test_unrelated_label_has_no_warning():
     site = deployed(on_workers(published_web()))
     assert not codes(site, change_of(site, site.only("web").node_id, NodeSpec(labels={"rack": "1"})))

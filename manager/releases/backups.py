@@ -37,6 +37,7 @@ from manager.rules.releases import count_of, unpacked
 from manager.rules.tasks import is_live
 from manager.rules.transfers import last_transfer
 from manager.state.store import Transaction, View
+from manager.stops.guards import Awaited
 from manager.storage.volumes import commands, partners, runs, transfers
 from manager.teams import policy
 
@@ -220,9 +221,15 @@ def last_backup_progress(view: View, release: Release, now: int) -> int:
     times = [0]
     for backup in release.backups:
         if (volume := view.named(Volume, backup.volume)) is not None:
-            is_running = backup.is_requested and volume.backup.run_id
+            is_running = backup.is_requested and volume.backup.run_id and not _awaits_node(view, volume)
             times.append(now if is_running else last_transfer(volume, now))
     return max(times)
+
+
+def _awaits_node(view: View, volume: Volume) -> bool:
+    """Return whether the backup may not stop a task, because that could not start again."""
+    wait = runs.wait_before_stop(view, volume) if volume.backup.waits_for else None
+    return wait is not None and wait.awaited is Awaited.NODE
 
 
 def _is_briefly_unavailable(view: View, name: str) -> bool:

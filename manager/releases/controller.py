@@ -10,6 +10,7 @@ from core.settings.releases import ACTIVE, KEPT_RECORDS, State
 from manager.releases.expiry import remove_expired
 from manager.releases.renames import end_handovers
 from manager.releases.steps import Leader, Routing, advance, end_unless_begun
+from manager.releases.superseded import undo_unplaceable
 from manager.releases.switch.decisions import undo_failed_switches
 from manager.releases.switch.steps import reported_failure
 from manager.releases.watch.excuses import Silences
@@ -123,6 +124,7 @@ class ReleaseSupervisor:
             self._paused_until = now + MILLISECOND  # the next step gets a log entry of its own
             self._due[stack] = self._paused_until
         undo_failed_switches(tx, stack, now)
+        undo_unplaceable(tx, stack, now)
         end_handovers(tx, stack)
 
     def _plan_next_check(self, tx: Transaction, stack: str, now: int) -> None:

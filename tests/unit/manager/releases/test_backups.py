@@ -6,13 +6,25 @@ import pytest
 
 from core.clock import SECOND
 from core.errors import FailedPrecondition
-from core.model import BackupSnapshot, BackupTarget, NodeState, TaskState, UnnamedVolume, VolumeAction, VolumeJobKind
+from core.model import (
+    Availability,
+    BackupSnapshot,
+    BackupTarget,
+    NodeState,
+    Placement,
+    TaskState,
+    UnnamedVolume,
+    VolumeAction,
+    VolumeJobKind,
+)
 from core.settings.labels import STACK
 from core.settings.releases import Cause, State
+from core.settings.stops import StopReason
 from manager.hazards.judge import hazards_of
 from manager.hazards.proposal import Proposal
 from manager.rules.releases import newest_release, restore_commands
 from tests.support.memory.releases import migration, release_of, request_for, server, submit
+from tests.support.memory.site_specs import with_task
 from tests.support.memory.volume_cluster import VolumeCluster, back_up, mount, using
 
 BACKUP = VolumeJobKind.BACKUP
@@ -210,6 +222,29 @@ def test_migration_waits_for_a_database_that_the_backup_has_stopped():
     stack.follow()
     stack.wait(1)
     assert stack.version() == 2
+
+
+def test_correction_of_a_mistyped_constraint_can_stop_the_database_for_its_backup():
+    stack = Stack(data(backup_mode="stop"))
+    mistyped = replace(using(*stack.mounts), labels={STACK: "shop"})
+    submit(stack, request_for(with_task(mistyped, placement=Placement(constraints=("node.labels.dsik==ssd",)))))
+    stack.wait(5)
+    old = stack.running(stack.named("db").id)[0]
+    stack.send(3)
+    stack.respond(BACKUP, is_ready=True)
+    assert stack.task(old.id).stop_reason == StopReason.BACKUP
+    stack.follow()
+    stack.end_backup()
+    assert stack.version() == 3
+
+
+def test_backup_that_cannot_stop_the_database_is_no_progress():
+    stack = Stack(data(backup_mode="stop"))
+    stack.set_availability(stack.volume().node_id, Availability.PAUSE)
+    stack.send(2)
+    stack.respond(BACKUP, is_ready=True)
+    stack.wait(610)
+    assert release_of(stack, 2).cause.code == Cause.NO_PROGRESS
 
 
 def test_volume_of_each_replica_is_backed_up():

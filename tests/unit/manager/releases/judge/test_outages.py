@@ -8,7 +8,7 @@ import pytest
 from core.model import NodeState, Placement, ServiceMode, TaskState
 from core.settings.releases import Cause, State
 from core.settings.sidecars import SIDECAR_OF
-from tests.support.memory.releases import release_of, server
+from tests.support.memory.releases import migration, release_of, server
 from tests.support.memory.site_specs import ONE_AT_A_TIME, reserving, with_task
 from tests.support.memory.stalling import Stalling, deployed
 
@@ -98,6 +98,19 @@ def test_release_whose_sidecar_has_no_node_fails_when_the_main_task_is_down():
     crash(site)
     site.run(10)
     assert (release_of(site, 2).cause.code, site.running_images("shop_worker")) == (Cause.NO_NODE, ["worker:1"])
+
+
+def test_replica_restarts_while_the_correction_of_its_constraint_waits_for_a_migration():
+    site = deployed(worker("worker:1"))
+    site.send(misplaced(worker("worker:2")))
+    site.run(5)
+    site.send(migration("m:60"), worker("worker:3", after="migrate"))
+    site.run(5)
+    crash(site)
+    site.run(10)
+    assert site.running_images("shop_worker") == ["worker:1"]
+    assert site.finish(3).state == State.SUCCEEDED
+    assert site.running_images("shop_worker") == ["worker:3"]
 
 
 def test_release_waits_for_a_node_that_the_earlier_version_needs_too():

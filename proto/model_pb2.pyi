@@ -3193,6 +3193,7 @@ class Task(_message.Message):
     HOSTNAME_FIELD_NUMBER: _builtins.int
     IS_SAFE_FIELD_NUMBER: _builtins.int
     IS_UNPROVED_FIELD_NUMBER: _builtins.int
+    IS_STANDBY_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     service_id: _builtins.str
     service_name: _builtins.str
@@ -3212,6 +3213,7 @@ class Task(_message.Message):
     hostname: _builtins.str
     is_safe: _builtins.bool
     is_unproved: _builtins.bool
+    is_standby: _builtins.bool
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -3264,10 +3266,11 @@ class Task(_message.Message):
         hostname: _builtins.str = ...,
         is_safe: _builtins.bool = ...,
         is_unproved: _builtins.bool = ...,
+        is_standby: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "failures", b"failures", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "main", b"main", "meta", b"meta", "peers", b"peers", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "addresses", b"addresses", "desired_state", b"desired_state", "failures", b"failures", "generic", b"generic", "hostname", b"hostname", "id", b"id", "is_bypassed", b"is_bypassed", "is_excused", b"is_excused", "is_leaving", b"is_leaving", "is_on_trial", b"is_on_trial", "is_safe", b"is_safe", "is_unproved", b"is_unproved", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "log_limit", b"log_limit", "main", b"main", "meta", b"meta", "node_id", b"node_id", "peers", b"peers", "ports", b"ports", "replaces", b"replaces", "scheduled_at", b"scheduled_at", "service_id", b"service_id", "service_name", b"service_name", "slot", b"slot", "spec_version", b"spec_version", "status", b"status", "stop_reason", b"stop_reason", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "addresses", b"addresses", "desired_state", b"desired_state", "failures", b"failures", "generic", b"generic", "hostname", b"hostname", "id", b"id", "is_bypassed", b"is_bypassed", "is_excused", b"is_excused", "is_leaving", b"is_leaving", "is_on_trial", b"is_on_trial", "is_safe", b"is_safe", "is_standby", b"is_standby", "is_unproved", b"is_unproved", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "log_limit", b"log_limit", "main", b"main", "meta", b"meta", "node_id", b"node_id", "peers", b"peers", "ports", b"ports", "replaces", b"replaces", "scheduled_at", b"scheduled_at", "service_id", b"service_id", "service_name", b"service_name", "slot", b"slot", "spec_version", b"spec_version", "status", b"status", "stop_reason", b"stop_reason", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__job_iteration: _TypeAlias = _typing.Literal["job_iteration"]  # noqa: Y015
     _WhichOneofArgType__job_iteration: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration"]  # noqa: Y015
@@ -6672,6 +6675,7 @@ class UpdatePlan(_message.Message):
     REFILLED_FIELD_NUMBER: _builtins.int
     MAY_LACK_MEMORY_FIELD_NUMBER: _builtins.int
     TASK_LIMITS_FIELD_NUMBER: _builtins.int
+    KEEPS_STANDBY_FIELD_NUMBER: _builtins.int
     method: _builtins.str
     why: _builtins.str
     key: _builtins.str
@@ -6681,6 +6685,7 @@ class UpdatePlan(_message.Message):
     is_stateful: _builtins.bool
     refilled: _builtins.int
     may_lack_memory: _builtins.bool
+    keeps_standby: _builtins.bool
     @_builtins.property
     def follows(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -6699,10 +6704,11 @@ class UpdatePlan(_message.Message):
         refilled: _builtins.int = ...,
         may_lack_memory: _builtins.bool = ...,
         task_limits: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        keeps_standby: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["follows", b"follows", "has_outage", b"has_outage", "is_stateful", b"is_stateful", "key", b"key", "lacks_room", b"lacks_room", "may_lack_memory", b"may_lack_memory", "method", b"method", "refilled", b"refilled", "task_limits", b"task_limits", "unplaceable", b"unplaceable", "why", b"why"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["follows", b"follows", "has_outage", b"has_outage", "is_stateful", b"is_stateful", "keeps_standby", b"keeps_standby", "key", b"key", "lacks_room", b"lacks_room", "may_lack_memory", b"may_lack_memory", "method", b"method", "refilled", b"refilled", "task_limits", b"task_limits", "unplaceable", b"unplaceable", "why", b"why"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -92,6 +92,8 @@ class UpdatePlan:
     """The number of replicas that start although their restart policy has left them off."""
     may_lack_memory: bool = False
     """Whether the file demands an overlap for which the measured memory is not enough."""
+    keeps_standby: bool = False
+    """Whether the last proved version's tasks stay during the switch, beside those of a superseded release."""
     task_limits: frozendict[str, int] = frozendict()
     """How many of the service's tasks each node with little memory may have at the same time, by the node's id."""
 

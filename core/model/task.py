@@ -103,6 +103,8 @@ class Task:
     """Whether its release or update has yet to pass, so that it is the first to die for memory."""
     is_leaving: bool = False
     """Whether the task only runs on until another task of its slot does. See `manager.orchestrator.moves`."""
+    is_standby: bool = False
+    """Whether the task has the last proved version, and only waits for a revert. See `manager.releases.switch`."""
     is_bypassed: bool = False
     """Whether clients go to the service's other tasks, because this task's node is down or impaired."""
     stop_reason: str = ""

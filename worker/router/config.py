@@ -50,8 +50,9 @@ _ERRORS = {
     503: "The service has no task that accepts connections",
     504: "The service did not respond in time",
 }
-_HAND_OVER_ADDRESS = "127.0.0.80"
-"""The destination of the requests that an old worker passes on. That of a PROXY header would lead to another host."""
+_HAND_OVER_ADDRESS, _HELD_ADDRESS = "127.0.0.80", "127.0.0.81"
+"""The destinations of the requests that an old worker passes on. That of a PROXY header would lead to another host.
+The second one marks those that it has held, which have counted for their rate already."""
 
 # Only failed connections are retried: `retry-on empty-response` copies each request, which costs a fifth of the speed.
 # The default window of HTTP/2 allows an upload only 64 kB for each round trip.
@@ -178,6 +179,7 @@ backend current-worker
   no option redispatch
   http-request set-log-level silent
   http-request set-dst ipv4({_HAND_OVER_ADDRESS})
+  http-request set-dst ipv4({_HELD_ADDRESS}) if {{ var(req.hold) -m found }}
   use-server %[so_name]%[fc_http_major] if TRUE
   default-server send-proxy-v2
   server http1 "$HTTP_PROXIED"
@@ -194,12 +196,12 @@ frontend routes
 """
 _FIRST_RULES = f"""\
   acl replaced var(proc.replaced) -m found
-  acl needs_tls var(req.route),field(2,|) -m len gt 0
-  acl has_allow_list var(req.route),field(3,|) -m len gt 0
+  acl needs_tls var(req.unchecked),field(2,|) -m len gt 0
+  acl has_allow_list var(req.unchecked),field(3,|) -m len gt 0
   acl is_sticky var(req.route),field(4,|) -m len gt 0
-  acl has_paths var(req.route),field(5,|) -m len gt 0
-  acl redirects var(req.route),field(6,|) -m len gt 0
-  acl has_password var(req.route),field(7,|) -m len gt 0
+  acl has_paths var(req.unchecked),field(5,|) -m len gt 0
+  acl redirects var(req.unchecked),field(6,|) -m len gt 0
+  acl has_password var(req.unchecked),field(7,|) -m len gt 0
   acl has_fallback var(req.route),field(8,|) -m len gt 0
   acl strips var(req.route),field(10,|) -m len gt 0
   acl fallback_strips var(req.route),field(11,|) -m len gt 0
@@ -208,6 +210,7 @@ _FIRST_RULES = f"""\
   acl is_secure var(txn.scheme) -m str https
   acl is_second_pass so_id 101:104
   acl is_fallback_pass so_id 103 104
+  acl was_held dst {_HELD_ADDRESS}
   http-request wait-for-body time 1h if {{ req.hdr_val(content-length) 1:{_SMALL_BODY} }}
   http-request allow if {{ stopping }} replaced !is_second_pass
   http-request set-var(txn.scheme) so_name
@@ -231,7 +234,7 @@ _RELAYED = f"""\
   acl is_drained fc_pp_authority -m str {DRAINED}
   use-server drained-balancer if is_drained is_balancer
   use-server drained if is_drained
-  use-server %[so_name]-balancer if is_balancer !{{ dst {_HAND_OVER_ADDRESS} }}
+  use-server %[so_name]-balancer if is_balancer !{{ dst {_HAND_OVER_ADDRESS} {_HELD_ADDRESS} }}
   use-server %[so_name] if TRUE
 """
 # The mask turns `::ffff:203.0.113.7`, from a balancer with one socket for both IP versions, into an IPv4 address.
@@ -271,7 +274,13 @@ _HEALTH = f"""\
   http-request return status 200 {_HEALTH_RESPONSE} "OK\\n" if is_health is_plain
 """
 
-_FIND_ROUTE = f"  http-request set-var(req.route) var(req.site),concat(,req.path,/),map_beg({MAP})\n"
+# `req.unchecked` has the route's entry until the request has passed its checks. They are in the frontend twice, because
+# the route can change while a request is held. Without the variable, the second ones cost almost nothing.
+_FIND_ROUTE = f"""\
+  http-request set-var(req.route) var(req.site),concat(,req.path,/),map_beg({MAP})
+  http-request set-var(req.unchecked) var(req.route)
+"""
+_CHECKED = "  http-request unset-var(req.unchecked)\n"
 
 # A server may decode a path, ignore case, merge slashes, drop `;parameters` and resolve dots. So a request is refused
 # if it could mean another route there than here.
@@ -283,7 +292,7 @@ _ROUTING = rf"""  http-request deny deny_status 404 unless {{ var(req.route) -m 
   acl ambiguous var(req.normal) -m sub /../ /./
   acl ambiguous var(req.site),concat(normal,req.normal),map_beg({MAP}),strcmp(req.expected),bool -m bool
   http-request set-var(req.normal) var(req.path),{_NORMAL_PATH} if has_paths
-  http-request set-var(req.expected) var(req.route),field(5,|) if {{ var(req.normal) -m found }}
+  http-request set-var(req.expected) var(req.route),field(5,|) if has_paths
   http-request deny deny_status 400 if has_paths !{{ var(req.normal) -m found }} || has_paths ambiguous
   http-request set-var-fmt(req.allowed) \
 %[var(req.route),field(3,|)]_%[var(req.client),hex,length]_%[var(req.client),hex] if has_allow_list
@@ -413,8 +422,10 @@ def files_of(layout: Layout) -> dict[str, str]:
     )
     defaults = _DEFAULTS + _lines(errors)
     balancers = _lines(f"  acl is_balancer src {item}" for item in networks_of(layout.settings.proxy_protocol_from))
+    checks = _checks(layout)
     parts = (
         _PROCESS,
+        rate_limits.LOCAL_PEER,
         _ROOM_FOR_HEADERS if layout.header_names else "",
         holding.global_settings(HOLD_SCRIPT),
         _relayed(balancers) if balancers else "",
@@ -434,18 +445,11 @@ def files_of(layout: Layout) -> dict[str, str]:
         _lines(_challenge_rules(layout.settings)),
         _lines(_gateway_rules(layout.settings)),
         _FIND_ROUTE,
-        holding.rules(),
-        _ROUTING,
-        _lines(_redirect_rules(layout.settings)),
-        _MAINTENANCE,
-        _lines(map(_maintenance_rule, layout.pages)),
-        _DEFAULT_MAINTENANCE,
-        _KNOWN_LOGIN,  # after the redirects, so that no browser sends a password without TLS
-        rate_limits.BEFORE_HASH,
-        _lines(map(_login_rule, layout.user_lists)),
-        rate_limits.AFTER_HASH,
-        _NEW_LOGIN,
+        checks,
         rate_limits.route_rules(),
+        _CHECKED,
+        holding.rules(),
+        checks,
         streams.RULES,
         _FORWARDING,
         _RESPONSES,
@@ -458,6 +462,23 @@ def files_of(layout: Layout) -> dict[str, str]:
     )
     pages = {f"{CONFIG_FOLDER}/{name}.html": text for name, text in layout.pages.items()}
     return pages | {CONFIG: "".join(parts), MAP: _lines(map_lines(layout.entries)), HOLD_SCRIPT: holding.script(MAP)}
+
+
+def _checks(layout: Layout) -> str:
+    """Return the rules that refuse or redirect a request of a route, except for its rate."""
+    parts = (
+        _ROUTING,
+        _lines(_redirect_rules(layout.settings)),
+        _MAINTENANCE,
+        _lines(map(_maintenance_rule, layout.pages)),
+        _DEFAULT_MAINTENANCE,
+        _KNOWN_LOGIN,  # after the redirects, so that no browser sends a password without TLS
+        rate_limits.BEFORE_HASH,
+        _lines(map(_login_rule, layout.user_lists)),
+        rate_limits.AFTER_HASH,
+        _NEW_LOGIN,
+    )
+    return "".join(parts)
 
 
 def _lines(lines: Iterable[str]) -> str:
@@ -523,7 +544,9 @@ def _user_lists(layout: Layout) -> Iterator[str]:
 
 def _login_rule(name: str) -> str:
     """Return the rule that checks a hash. Its time can grow with the password's length, so the header has a limit."""
-    is_due = f"!is_accepted {{ var(req.users) -m str {name} }} {{ req.fhdr(authorization,1) -m len le 400 }}"
+    is_due = (
+        f"has_password !is_accepted {{ var(req.users) -m str {name} }} {{ req.fhdr(authorization,1) -m len le 400 }}"
+    )
     return f"  http-request set-var(req.accepted) bool(1) if {is_due} {{ http_auth({name}) }}"
 
 

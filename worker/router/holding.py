@@ -1,8 +1,8 @@
 """Lets HAProxy hold the requests of a route whose last task has been stopped for a successor.
 
-A Lua action waits while the route's entry in the map has a hold. The wait precedes the route's rules, so a request
-follows those that apply at its release. It also precedes the backend, so no sample includes the held time. HAProxy
-leaves most of a body with the client meanwhile. Its own queue would not do: without a server, it responds at once.
+A Lua action waits while the route's entry in the map has a hold. The wait follows the route's checks, so a refused
+request takes no place. It precedes the backend, so no sample includes the held time. HAProxy leaves most of a body
+with the client meanwhile. Its own queue would not do: without a server, it responds at once.
 
 Once a request has waited in vain, the hold admits no more. So it ends even if the router hears nothing further.
 """
@@ -82,11 +82,13 @@ core.register_action("hold", {"http-req"}, function(txn)
     count(backend, "failures")
   end
   txn:set_var("req.hold", "over")
+  for _, name in ipairs({"req.route", "txn.route", "req.accepted", "req.guesser"}) do
+    txn:unset_var(name)
+  end
   local route = routes:lookup(key)
   if route then
     txn:set_var("req.route", route)
-  else
-    txn:unset_var("req.route")
+    txn:set_var("req.unchecked", route)
   end
 end)
 
@@ -120,6 +122,7 @@ def global_settings(script_path: str) -> str:
 def rules() -> str:
     """Return the frontend's rules, which need `req.route`.
 
+    A released request gets the route's present entry, and loses the results of its checks, which must then run again.
     HAProxy aborts the action if it notices that the client has left. The worker that a reload has replaced passes its
     held requests to the current one.
     """
@@ -127,9 +130,9 @@ def rules() -> str:
 .if feature({_FEATURE})
   acl has_hold var(req.route),field(15,|) -m len gt 0
   http-request set-var(req.is_counted) str(yes) if is_second_pass
-  http-request lua.hold if has_hold is_secure || has_hold !needs_tls
+  http-request lua.hold if has_hold
   http-request deny deny_status 503 if {{ var(req.hold) -m str waiting }}
-  http-request allow if {{ stopping }} replaced !is_second_pass
+  http-request allow if {{ var(req.hold) -m found }} {{ stopping }} replaced !is_second_pass
 .endif
 """
 

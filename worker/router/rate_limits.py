@@ -1,7 +1,7 @@
 """HAProxy's rules that limit a client's requests to a route, and its wrong passwords.
 
 A table for each unit counts the accepted requests over a sliding period. An IPv6 client is its network of 64 bits.
-The tables end with their worker, so a reload resets them.
+At a reload, the old worker sends the tables to the new one, as its only peer.
 
 HAProxy 2.6 can count a request in three tables, and the sampling needs two. So a request counts either as a wrong
 password, or as a new login, or for the route's rate.
@@ -12,8 +12,14 @@ from core.settings.routes import RATE_UNITS
 _WRONG_PASSWORDS_PER_MINUTE = 20
 _CLIENT = "var(req.client),ipmask(32,64),hex"
 
-TABLES = "".join(
-    f"backend rate-{unit}\n  stick-table type string len 52 size 100k expire {2 * seconds}s "
+LOCAL_PEER = "  localpeer worker\n"
+"""For the global section."""
+TABLES = """\
+peers reloads
+  bind "unix@$SOCKETS/tables" mode 600
+  server worker
+""" + "".join(
+    f"backend rate-{unit}\n  stick-table type string len 52 size 100k expire {2 * seconds}s peers reloads "
     f"store http_req_rate({seconds}s)\n"
     for unit, seconds in RATE_UNITS.items()
 )
@@ -36,7 +42,7 @@ def route_rules() -> str:
     """Return the rules for `_Target.rate` of `layout.py`. A request that passes the frontend twice counts once."""
     lines = [
         "acl has_rate var(txn.route),field(16,|) -m len gt 0",
-        "http-request set-var(req.rate) var(txn.route),field(16,|) if has_rate !is_second_pass",
+        "http-request set-var(req.rate) var(txn.route),field(16,|) if has_rate !is_second_pass !was_held",
         "acl is_limited var(req.rate) -m found",
         "http-request set-var(req.limit) var(req.rate),field(1,/) if is_limited",
         f"http-request set-var-fmt(req.counter) %[{_CLIENT}]:%[var(req.rate),field(3,/)] if is_limited",

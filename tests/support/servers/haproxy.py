@@ -136,6 +136,10 @@ class HAProxy:
     def workers(self) -> list[str]:
         return Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children").read_text().split()
 
+    async def wait_for_peer_timeout(self) -> None:
+        """Wait until a new HAProxy hands its tables over at a reload. For 5 s, it expects to get some itself."""
+        await asyncio.sleep(6)
+
     async def curl(self, url: str, *flags: str) -> Response:
         port = self.https if url.startswith("https:") else self.http
         command = curl_command(f"127.0.0.1:{port}", url, "--path-as-is", *flags)

@@ -8,6 +8,7 @@ import pytest
 from core.model.routes import Route
 from tests.support.data.passwords import BCRYPT
 from tests.support.servers.haproxy import HAProxy, RouterNode, haproxy, node, service
+from tests.support.waiting import eventually
 
 __all__ = ["haproxy", "node"]
 pytestmark = pytest.mark.programs("haproxy", "curl")
@@ -77,6 +78,22 @@ async def test_wrong_passwords_are_limited_for_each_client(node: RouterNode, hap
     assert (set(guesses[:20]), guesses[-1]) == ({401}, 429)
     assert await status(haproxy, "/", *ANA) == 200  # a login that the router knows needs no hash
     assert await status(haproxy, "/", "--user", "ana:two", *OTHER_CLIENT) == 401
+
+
+async def test_limits_survive_a_reload_and_a_restart_of_the_daemon(node: RouterNode, haproxy: HAProxy):
+    await haproxy.wait_for_peer_timeout()
+    await serve(node, replace(SITE, rate="3/h"), replace(SITE, path="/admin", password="users"))
+    assert [await status(haproxy) for _ in range(2)] == [200, 200]
+    assert {await status(haproxy, "/admin", "--user", f"ana:{number}") for number in range(20)} == {401}
+    before = haproxy.reloads
+    for event in (node.reload, node.restart_daemon):
+        await event()
+        await node.proxy.apply(node.state)
+        await eventually("the old worker has ended", lambda: len(haproxy.workers()) == 1)
+    assert haproxy.reloads == before + 2
+    assert [await status(haproxy) for _ in range(2)] == [200, 429]
+    assert await status(haproxy, "/admin", "--user", "ana:20") == 429
+    assert await status(haproxy, "/", *OTHER_CLIENT) == 200
 
 
 @pytest.mark.parametrize(

@@ -178,6 +178,67 @@ async def test_held_and_new_requests_follow_a_change(node: RouterNode, client, l
     assert [*await statuses, await status_of(client)] == [status, status]
 
 
+async def test_held_requests_count_for_the_rate_once_and_when_they_arrive(node: RouterNode, client):
+    route = replace(ROUTE, rate="2/s")
+    await node.apply(restarting(route))
+    waiting = []
+    for _ in range(5):
+        waiting.append(await held(node, [status_of(client)]))
+        await asyncio.sleep(0.6)
+    await node.apply(web(await node.backend("new"), route=route))
+    assert await asyncio.gather(*waiting) == [[200]] * 5
+
+
+@pytest.mark.parametrize("balancers", [(), pytest.param(("192.0.2.1/32",), marks=pytest.mark.nightly)])
+async def test_held_requests_do_not_count_again_after_a_reload(node: RouterNode, haproxy: HAProxy, client, balancers):
+    await haproxy.wait_for_peer_timeout()
+    route = replace(ROUTE, rate="4/h")
+    await node.apply(restarting(route))
+    statuses = await held(node, [status_of(client, method=method) for method in ("GET", "POST", "GET")])
+    settings = {"acme_thumbprint": "other", "proxy_protocol_from": balancers}
+    await node.apply(restarting(route), **settings)
+    assert haproxy.reloads == 1
+    await node.apply(web(await node.backend("new"), route=route), **settings)
+    assert await statuses == [200] * 3
+    await client.close()
+    await eventually("the old worker has ended", lambda: len(haproxy.workers()) == 1)
+    assert [(await haproxy.curl("http://a.test/")).status for _ in range(2)] == [200, 429]
+
+
+@pytest.mark.parametrize(
+    ("guard", "refusal", "flags"),
+    [
+        pytest.param({"allow": ("127.0.0.7/32",)}, 403, (), id="allow"),
+        pytest.param({"password": "users"}, 401, (), id="no password"),
+        pytest.param({"password": "users"}, 401, ("--user", "ana:wrong"), id="wrong password"),
+        pytest.param({"rate": "1/h"}, 429, (), id="rate"),
+    ],
+)
+async def test_refused_requests_take_no_place(node: RouterNode, monkeypatch: pytest.MonkeyPatch, guard, refusal, flags):
+    monkeypatch.setattr(holding, "MAX_HELD", 1)
+    haproxy = await node.start()
+    route, users = replace(ROUTE, **guard), {"users": f"ana:{BCRYPT}"}
+    serving = replace(web(await node.backend("task"), route=route), passwords=users)
+    await node.apply(serving)
+    await haproxy.curl("http://a.test/")  # uses up the rate
+    await node.apply(replace(restarting(route), passwords=users))
+    assert [(await haproxy.curl("http://a.test/", *flags)).status for _ in range(2)] == [refusal] * 2
+    responses = await held(node, [haproxy.curl("http://a.test/", "--user", "ana:one", "--interface", "127.0.0.7")])
+    await node.apply(serving)
+    assert [response.status for response in await responses] == [200]
+
+
+async def test_login_of_a_held_request_does_not_open_the_route_for_other_users(node: RouterNode, haproxy: HAProxy):
+    users = {"users": f"ana:{BCRYPT}", "admins": f"bob:{BCRYPT}"}
+    admin = Route("b.test", tls="off", password="admins")
+    other = replace(service("admin", [admin]), passwords=users)  # with its users, the change needs no reload
+    await node.apply(replace(restarting(replace(ROUTE, password="users")), passwords=users), other)
+    responses = await held(node, [haproxy.curl("http://a.test/", "--user", "ana:one")])
+    changed = web(await node.backend("new"), route=replace(ROUTE, password="admins"))
+    await node.apply(replace(changed, passwords=users), other)
+    assert [response.status for response in await responses] == [401]
+
+
 async def test_redirects_do_not_wait(node: RouterNode, haproxy: HAProxy):
     await node.apply(restarting(Route("a.test", redirects=("www.a.test",))))
     assert [(await haproxy.curl(url)).status for url in ("http://a.test/", "http://www.a.test/")] == [308, 308]

@@ -13,6 +13,7 @@ from manager.rules.encryption import conversion_stage, encryption_problem, is_co
 from manager.rules.nodes import OTHER_VERSION, hostname_of, is_lost
 from manager.state.store import Transaction, View
 
+IS_DOWN = "it is down: start it, or remove it with `pyswarm node rm`"
 _LONGEST_ERROR = 2000
 """In bytes."""
 
@@ -75,7 +76,7 @@ def obstacles(view: View, needs_lost_nodes: bool) -> str:
 
 def _obstacle_of(node: Node, needs_lost_nodes: bool) -> str:
     if needs_lost_nodes and is_lost(node):
-        return "it is down: start it, or remove it with `pyswarm node rm`"
+        return IS_DOWN
     if node.description is None:
         return ""
     if node.description.has_other_version and not is_lost(node):

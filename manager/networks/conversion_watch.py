@@ -11,10 +11,10 @@ from core.clock import SECOND
 from core.model import Cluster, NetworkAck, Node
 from core.model.tunnels import Conversion, ConversionStage
 from manager.dispatcher.feed import Term, Timer
-from manager.networks.conversion import advance, decline, declining_nodes, describe_faults, obstacles
+from manager.networks.conversion import IS_DOWN, advance, decline, declining_nodes, describe_faults, obstacles
 from manager.networks.encryption_problems import failed_handshakes
 from manager.networks.network_state import NetworkTable
-from manager.rules.nodes import hostname_of, is_lost
+from manager.rules.nodes import hostname_of, is_lost, is_silent
 from manager.state.store import Transaction
 
 PERIOD = 0.5
@@ -22,7 +22,7 @@ PERIOD = 0.5
 BLOCKED_PERIOD = 5.0
 """The same while a node blocks the conversion, which can last for days."""
 SLOW = 10 * SECOND
-"""After this time (ns) in a stage, the nodes for which it waits are named."""
+"""After this time (ns) in a stage, the nodes for which it waits are named. One that is down is named at once."""
 CHECK_LIMIT = 45 * SECOND
 """After this time (ns), in which WireGuard repeats a handshake eight times, the check gets an error. It goes on."""
 _MOST_NAMED = 10
@@ -91,9 +91,11 @@ class ConversionWatch:
             return advance
         if progress.stage is ConversionStage.CHECKING and waited > CHECK_LIMIT:
             return _storing(cluster, Conversion(progress.stage, error=self._reasons(awaited)))
-        if waited > SLOW and not progress.error:
-            return _storing(cluster, Conversion(progress.stage, tuple(map(hostname_of, awaited[:_MOST_NAMED]))))
-        return None
+        if progress.error:
+            return None
+        # The other nodes may only wait for their handshakes with one that is down.
+        named = list(filter(is_silent, awaited)) or (awaited if waited > SLOW else [])
+        return _storing(cluster, Conversion(progress.stage, tuple(map(hostname_of, named[:_MOST_NAMED]))))
 
     def _is_done(self, node: Node) -> bool:
         return not self._own_fault(node) and not self._unconnected(node)
@@ -105,7 +107,7 @@ class ConversionWatch:
             return ""
         ack = self._acks.get(node.id)
         if ack is None or ack.version < self._table.settings_version(node.id):
-            return "it has not confirmed the change: see `journalctl -u pyswarm` there"
+            return IS_DOWN if is_silent(node) else "it has not confirmed the change: see `journalctl -u pyswarm` there"
         if errors := [error.message for error in ack.errors if error.network_id in networks]:
             return errors[0]
         return ack.tunnel.error if ack.tunnel is not None else "it has no key: see `journalctl -u pyswarm` there"

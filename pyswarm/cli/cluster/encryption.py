@@ -1,7 +1,7 @@
 """Begins and follows the conversion of a running cluster's networks, for `update` and `node upgrade`."""
 
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 import click
 
@@ -57,16 +57,26 @@ def _follow(client: Client) -> None:
     while conversion := across_restarts(lambda: client.get("/swarm"), _CONTINUES, print_once).get("NetworkConversion"):
         if conversion["Error"]:
             raise click.ClickException(f"{_BLOCKED}:\n{conversion['Error']}")
-        awaited = f": waiting for {', '.join(conversion['WaitsFor'])}" if conversion["WaitsFor"] else ""
-        print_once(_STAGES.get(conversion["Stage"], conversion["Stage"]) + awaited)
+        print_once(_STAGES.get(conversion["Stage"], conversion["Stage"]) + _wait_for(client, conversion["WaitsFor"]))
         time.sleep(INTERVAL)
 
 
+def _wait_for(client: Client, names: Sequence[str]) -> str:
+    """Describe the wait for these nodes; empty if there are none."""
+    if not names:
+        return ""
+    down = across_restarts(lambda: _nodes_down(client), _CONTINUES, print_once)
+    return ": waiting for " + ", ".join(f"{name} (it is down)" if name in down else name for name in names)
+
+
+def _nodes_down(client: Client) -> list[str]:
+    down = (node for node in client.get("/nodes") if node["Status"]["State"] == "down")
+    return [node["Description"].get("Hostname") or node["ID"] for node in down]
+
+
 def _exceptions(client: Client) -> Iterator[str]:
-    for node in client.get("/nodes"):
-        if node["Status"]["State"] == "down":
-            name = node["Description"].get("Hostname") or node["ID"]
-            yield f"{name} is down. If it has missed the change, it may send plain packets until it reconnects"
+    for name in _nodes_down(client):
+        yield f"{name} is down. If it has missed the change, it may send plain packets until it reconnects"
     for network in client.get("/networks", {"filters": {"scope": {"swarm": True}}}):
         if not is_encrypted(network["Options"] or {}):
             yield f"network {network['Name']} stays plain, because it has the option encrypted=false"

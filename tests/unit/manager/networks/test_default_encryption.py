@@ -10,7 +10,7 @@ from core.clock import SECOND
 from core.codec import decode, encode
 from core.errors import FailedPrecondition
 from core.formats import FORMAT
-from core.model import ClusterSpec, NetworkAck, Node, NodeState, ServiceMode
+from core.model import ClusterSpec, NetworkAck, Node, NodeState, ServiceMode, Silence
 from core.model.network import PROBES
 from core.model.tunnels import DECLINING_LABEL, KEY_SIZE, PORT, WIREGUARD, TunnelReport
 from core.settings.network_options import is_encrypted
@@ -43,6 +43,7 @@ class Leader:
             self.describe(name, hostname=name, data_path_addr=address, network_features=FEATURES)
         cluster.settle()
         self.is_port_open = True
+        self.is_w1_connected = True
         self._clock = ManualClock()
         self._timers: list[tuple[int, Callable[[], None]]] = []
         term = term_without_writes(cluster.store, self._clock, self._call_later, {}, submit=cluster.write)
@@ -59,7 +60,8 @@ class Leader:
     def wait(self, seconds: int) -> None:
         for _ in range(seconds):
             self._acknowledge("m1", peer="w1")
-            self._acknowledge("w1", peer="m1")
+            if self.is_w1_connected:
+                self._acknowledge("w1", peer="m1")
             self._clock.advance(SECOND)
             due = [timer for timer in self._timers if timer[0] <= self._clock.now()]
             self._timers = [timer for timer in self._timers if timer not in due]
@@ -119,6 +121,22 @@ def test_conversion_waits_for_a_node_that_cannot_take_part(obstacle: str) -> Non
     assert "w1: " in leader.error
     assert obstacle in leader.error
     leader.change("w1", status=sound.status, description=sound.description)
+    leader.wait(15)
+    assert (leader.is_encrypted, leader.error) == (True, "")
+
+
+def test_node_that_is_down_and_not_yet_lost_is_named_at_once_and_alone() -> None:
+    leader = Leader(UPGRADED)
+    sound = leader.cluster.node("w1").status
+    leader.is_port_open = leader.is_w1_connected = False
+    leader.change("w1", status=replace(sound, state=NodeState.DOWN, silence=Silence.SHORT))
+    leader.wait(3)
+    assert leader.cluster.store.cluster.conversion.awaited == ("w1",)
+    leader.wait(60)
+    assert "w1: it is down" in leader.error
+    assert "m1" not in leader.error
+    leader.is_port_open = leader.is_w1_connected = True
+    leader.change("w1", status=sound)
     leader.wait(15)
     assert (leader.is_encrypted, leader.error) == (True, "")
 

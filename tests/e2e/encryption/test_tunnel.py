@@ -18,19 +18,21 @@ from core.model import NetworkPeer
 from core.model.tunnels import PORT, USERSPACE, Tunnel
 from core.ports import DATA_PATH_PORT
 from tests.support.fixtures import spoils_fixtures
-from tests.support.lab.encryption import MARKER, arrives, vxlan_frame
+from tests.support.lab.encryption import MARKER, Stream, arrives, vxlan_frame
 from tests.support.system.apt import install
 from tests.support.system.namespaces import run, udp_client, udp_server
 from tests.support.system.tunnel_world import IS_USERSPACE, MEMBERS, OTHER, PLAIN, SECRET, World, address, network_id
 from tests.support.waiting import wait_for
 from worker.network.kernel import interfaces
 from worker.network.plan import device_name
-from worker.network.tunnel import device
+from worker.network.tunnel import device, plan
 from worker.network.tunnel.plan import KEEPALIVE
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
 
 _MTU_DISCOVER, _DO_NOT_FRAGMENT = 10, 2
+_HANDSHAKE_RETRY = 6
+"""Seconds in which WireGuard repeats a handshake."""
 
 
 @pytest.fixture(scope="module")
@@ -246,3 +248,66 @@ def test_node_without_encrypted_networks_has_no_tunnel(world: World) -> None:
     assert node.apply({}) == {}
     assert not node.namespace.exists()
     wait_for("the port is closed", lambda: f":{PORT}" not in node.host.call(run, "ss", "-lun"))
+
+
+def check_until_a_datagram_arrives(world: World, stream: Stream) -> None:
+    """Show that the tunnel between the nodes 1 and 2 fails, and that their own checks repair it."""
+    first = stream.sent + 1
+    time.sleep(_HANDSHAKE_RETRY)
+    assert max(stream.arrivals, default=0) < first
+
+    def is_repaired() -> bool:
+        for number in (1, 2):
+            world.nodes[number].encryption.check_handshakes()
+        time.sleep(0.5)
+        return max(tuple(stream.arrivals), default=0) >= first
+
+    wait_for("the tunnel works again", is_repaired)
+
+
+@pytest.mark.nightly
+@spoils_fixtures
+def test_tunnel_recovers_after_both_clocks_were_ahead(world: World) -> None:
+    one, two = world.nodes[1], world.nodes[2]
+    for node in (one, two):
+        node.forget_sessions()
+    one.begin_handshake_ahead(two)
+    two.begin_handshake_ahead(one)
+    with world.stream(SECRET, 1, 2) as stream:
+        check_until_a_datagram_arrives(world, stream)
+
+
+@pytest.mark.nightly
+@spoils_fixtures
+def test_node_behind_a_nat_recovers_after_its_clock_was_ahead(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(plan, "SESSION_LIFETIME", _HANDSHAKE_RETRY)
+    public, hidden = world.nodes[1], world.nodes[2]
+    hidden.address = "192.168.55.200"  # no host has this address, so only node 2 can begin a handshake
+    world.send([1, 2])
+    with world.stream(SECRET, 2, 1) as stream:
+        stream.wait()
+    public.encryption.check_handshakes()
+    hidden.begin_handshake_ahead(public)
+    hidden.forget_sessions()
+    with world.stream(SECRET, 2, 1) as stream:
+        check_until_a_datagram_arrives(world, stream)
+
+
+@pytest.mark.nightly
+@spoils_fixtures
+def test_steps_of_the_clock_disturb_no_session(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(device, "CHECK_PERIOD", 0.2)
+    node, real_time = world.nodes[1], time.time
+    with world.stream(SECRET, 1, 2) as stream:
+        time.sleep(device.HANDSHAKE_DELAY)
+        first = stream.wait()
+        with world.capture(1) as capture:
+            for step in (7200, 7200, -7200, -7200):
+                monkeypatch.setattr(time, "time", lambda step=step: real_time() + step)
+                time.sleep(0.5)
+                node.encryption.check_handshakes()
+                assert "node2" not in node.encryption.device.unreachable
+        assert stream.lost(first, stream.wait()) == 0
+    from_or_to_node_2 = [frame for frame in capture.to_port(PORT) if 2 in (frame[29], frame[33])]
+    assert {frame[42] for frame in from_or_to_node_2} == {4}, "only data, and no handshake"
+    assert node.encryption.keys.is_outdated

@@ -1,15 +1,18 @@
 """Three nodes with the product's tunnels, on hosts that are network namespaces. `World` acts as their leader."""
 
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from core.model import NetworkPeer, NetworkSettings, Subnet
-from core.model.tunnels import Tunnel
+from core.model.tunnels import PORT, Tunnel
 from core.ports import DATA_PATH_PORT
 from tests.support.lab.encryption import Capture, Stream
 from tests.support.system.namespaces import Hosts, Namespace, udp_client, udp_server
+from tests.support.system.wireguard_handshake import initiation
 from worker.network.kernel import Kernel
 from worker.network.namespace import call_in
 from worker.network.plan import bridge_name, mac_address
@@ -68,6 +71,25 @@ class Node:
     def peers(self) -> dict[bytes, PeerState]:
         wireguard = UserspaceWireGuard() if IS_USERSPACE else KernelWireGuard()
         return call_in(self.namespace, lambda: wireguard.peers(self.encryption.device.name), "the tunnel")
+
+    def forget_sessions(self) -> None:
+        """Remove the tunnel's peers, and add them again."""
+        wireguard = UserspaceWireGuard() if IS_USERSPACE else KernelWireGuard()
+        key = self.encryption.keys.current
+        assert key is not None
+        peers = {public: state.peer for public, state in self.peers().items()}
+        for changes in (dict.fromkeys(peers), peers):
+            change = partial(wireguard.set, self.encryption.device.name, key.private, changes)
+            call_in(self.namespace, change, "the tunnel")
+
+    def begin_handshake_ahead(self, other: Node) -> None:
+        """Let `other` accept the first message of a handshake with this node's key, from a clock two hours ahead."""
+        own, others = self.encryption.keys.current, other.encryption.keys.current
+        assert own is not None
+        assert others is not None
+        with self.host.call(udp_client, other.address, PORT) as sock:
+            sock.send(initiation(own, others.public, int(time.time()) + 7200))
+            sock.recv(200)
 
     def send_in_tunnel(self, payload: bytes, to: str) -> None:
         with call_in(self.namespace, lambda: udp_client(to, DATA_PATH_PORT), "the tunnel") as sock:

@@ -28,7 +28,9 @@ from worker.network.tunnel.plan import (
     configured,
     filter_table,
     peer_changes,
+    peers_to_reset,
     waiting_for_handshake,
+    with_sessions,
 )
 from worker.network.tunnel.wireguard import WireGuard
 
@@ -178,7 +180,8 @@ class TunnelDevice:
             if plan.fragments:
                 self._let_fragment()
         if current is None:
-            peers = configured(self._wireguard.peers(self.name), plan.peers, time.time())
+            now = time.monotonic()
+            peers = configured(self._read_states(now), plan.peers, now)
             links = query("ip", "-4", "address", "show", self.name)
             addresses = {address["local"] for link in links for address in link["addr_info"]}
         else:
@@ -203,17 +206,23 @@ class TunnelDevice:
             ]
             run_all(lines)
 
+    def _read_states(self, now: float) -> dict[bytes, PeerState]:
+        return with_sessions(self._wireguard.peers(self.name), self._states, now)
+
     def _check_handshakes(self, plan: TunnelPlan) -> None:
         self._checked = now = time.monotonic()
         if not _has_route():
             raise FailedPrecondition(f"another program has changed the device {self.name}")
-        states = {key: state for key, state in self._wireguard.peers(self.name).items() if key in plan.nodes}
+        states = {key: state for key, state in self._read_states(now).items() if key in plan.nodes}
         new = {key for key, since in self._waiting.items() if now < since + HANDSHAKE_DELAY}
-        lacking = set(waiting_for_handshake(states, self._states, self._waiting, time.time()))
+        lacking = set(waiting_for_handshake(states, self._states, self._waiting, now))
         self._waiting = {key: self._waiting.get(key, now) for key in lacking | new}
-        self._states = states
+        removed = peers_to_reset(states, self._states, now) - new
+        if removed:
+            self._wireguard.set(self.name, plan.key.private, dict.fromkeys(removed))
+        self._states = states | {key: states[key]._replace(sent=0, received=0) for key in removed}
         wanted = {key: plan.peers[key] for key in states.keys() - new}
-        peers = configured({key: states[key] for key in wanted}, wanted, time.time())
+        peers = configured({key: states[key] for key in wanted.keys() - removed}, wanted, now)
         if changes := peer_changes(peers, wanted):
             self._wireguard.set(self.name, plan.key.private, changes)
         # A keepalive needs no response, so it would not show that a rebooted peer has lost the NAT's endpoint.

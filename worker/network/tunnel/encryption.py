@@ -1,6 +1,7 @@
 """Connects the node's keys, its networks and the tunnel's device."""
 
 import threading
+import time
 from pathlib import Path
 
 from core.errors import FailedPrecondition
@@ -87,7 +88,7 @@ class Encryption:
                 raise
 
     def begin_rotation(self) -> None:
-        """Create the next key if the node has a key and a newer certificate."""
+        """Create the next key if the node has a key that is outdated."""
         with self._lock:
             if self.keys.is_outdated:
                 self.keys.create_key()
@@ -102,3 +103,4 @@ class Encryption:
     def check_handshakes(self) -> None:
         with self._lock:
             self.device.check_handshakes()
+            self.keys.follow_clock(time.time())

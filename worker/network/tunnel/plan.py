@@ -37,12 +37,15 @@ class Peer(NamedTuple):
 class PeerState(NamedTuple):
     peer: Peer
     handshake: int = 0
-    """The time of the last handshake in seconds since the epoch; 0 if there was none."""
+    """The time of the last handshake by the system clock, which may have stepped since; 0 if there was none."""
     sent: int = 0
-    """In bytes."""
+    received: int = 0
+    """Both in bytes."""
+    session_end: float = 0.0
+    """The monotonic time at which the session has certainly expired. `with_sessions` sets it."""
 
     def has_session(self, now: float) -> bool:
-        return self.handshake > 0 and now < self.handshake + SESSION_LIFETIME
+        return now < self.session_end
 
 
 class TunnelPlan(NamedTuple):
@@ -110,6 +113,35 @@ def peer_changes(current: Mapping[bytes, Peer], wanted: Mapping[bytes, Peer]) ->
         elif old != peer:
             changes[key] = peer._replace(endpoint="") if old.endpoint == peer.endpoint else peer
     return changes
+
+
+def with_sessions(
+    states: Mapping[bytes, PeerState], before: Mapping[bytes, PeerState], now: float
+) -> dict[bytes, PeerState]:
+    """Return the device's `states` with the ends of their sessions. `before` is the result of the last check.
+
+    A session counts from the check that first sees its handshake, so that no step of the clock changes its length.
+    """
+    found = {}
+    for key, state in states.items():
+        old = before.get(key, PeerState(state.peer))
+        if state.handshake not in (0, old.handshake):
+            found[key] = state._replace(session_end=now + SESSION_LIFETIME)
+        elif state.handshake or not old.has_session(now):  # an idle peer stays idle after its reset
+            found[key] = state._replace(handshake=old.handshake, session_end=old.session_end)
+        else:
+            found[key] = state
+    return found
+
+
+def peers_to_reset(states: Mapping[bytes, PeerState], before: Mapping[bytes, PeerState], now: float) -> set[bytes]:
+    """Return the peers to remove and add again: those that have been heard once, but have no session and are silent.
+
+    WireGuard ignores a peer's handshakes that are older than its latest one, which may have had a clock that was ahead.
+    Only the peer's removal makes it forget that time.
+    """
+    silent = (key for key, old in before.items() if key in states and states[key].received == old.received)
+    return {key for key in silent if states[key].received and not states[key].has_session(now)}
 
 
 def configured(states: Mapping[bytes, PeerState], wanted: Mapping[bytes, Peer], now: float) -> dict[bytes, Peer]:

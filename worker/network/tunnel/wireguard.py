@@ -72,7 +72,7 @@ def _has_kernel_module() -> bool:
 _CONTROLLER, _GET_FAMILY, _FAMILY_ID, _FAMILY_NAME = 16, 3, 1, 2
 _GET_DEVICE, _SET_DEVICE = 0, 1
 _NAME, _PRIVATE_KEY, _LISTEN_PORT, _PEERS = 2, 3, 6, 8
-_PUBLIC_KEY, _FLAGS, _ENDPOINT, _KEEPALIVE, _HANDSHAKE, _SENT, _ALLOWED_IPS = 1, 3, 4, 5, 6, 8, 9
+_PUBLIC_KEY, _FLAGS, _ENDPOINT, _KEEPALIVE, _HANDSHAKE, _RECEIVED, _SENT, _ALLOWED_IPS = 1, 3, 4, 5, 6, 7, 8, 9
 _IP_FAMILY, _IP_ADDRESS, _IP_PREFIX = 1, 2, 3
 _REMOVE = 1
 _COMMAND = struct.Struct("=BBxx")
@@ -141,7 +141,7 @@ def _peer_state(fields: Mapping[int, bytes]) -> PeerState:
         host = ip_address(raw[8:24] if _number(raw[:2]) == socket.AF_INET6 else raw[4:8])
         endpoint = _endpoint(str(host), int.from_bytes(raw[2:4], "big"))
     peer = Peer(str(ip_address(allowed[-1])) if allowed else "", endpoint, _number(fields[_KEEPALIVE]))
-    return PeerState(peer, _number(fields[_HANDSHAKE][:8]), _number(fields[_SENT]))
+    return PeerState(peer, _number(fields[_HANDSHAKE][:8]), _number(fields[_SENT]), _number(fields[_RECEIVED]))
 
 
 def _endpoint(host: str, port: int) -> str:
@@ -197,8 +197,8 @@ class UserspaceWireGuard:
             host, _, port = fields.get("endpoint", ":0").rpartition(":")
             address, endpoint = fields.get("allowed_ip", "").removesuffix("/32"), _endpoint(host.strip("[]"), int(port))
             peer = Peer(address, endpoint, int(fields["persistent_keepalive_interval"]))
-            state = PeerState(peer, int(fields["last_handshake_time_sec"]), int(fields["tx_bytes"]))
-            states[bytes.fromhex(fields["public_key"])] = state
+            numbers = (int(fields[name]) for name in ("last_handshake_time_sec", "tx_bytes", "rx_bytes"))
+            states[bytes.fromhex(fields["public_key"])] = PeerState(peer, *numbers)
         return states
 
 

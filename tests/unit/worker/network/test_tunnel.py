@@ -1,5 +1,6 @@
 """The plans for the tunnel of encrypted networks, and the file with its keys."""
 
+import time
 from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
@@ -23,8 +24,10 @@ from worker.network.tunnel.plan import (
     configured,
     filter_table,
     peer_changes,
+    peers_to_reset,
     tunnel_plan,
     waiting_for_handshake,
+    with_sessions,
 )
 
 KEY = KeyPair(b"private", b"own")
@@ -139,7 +142,8 @@ def test_changes_keep_learned_endpoints_and_begin_no_handshake() -> None:
 
 @pytest.mark.parametrize(("age", "is_reset"), [(SESSION_LIFETIME - 1, False), (SESSION_LIFETIME, True)])
 def test_learned_endpoint_is_reset_only_without_a_session(age: int, is_reset: bool) -> None:
-    states, wanted = {b"a": PeerState(PEER._replace(endpoint="198.51.100.1"), NOW - age)}, {b"a": PEER}
+    states = with_sessions({b"a": PeerState(PEER._replace(endpoint="198.51.100.1"), handshake=1)}, {}, NOW - age)
+    wanted = {b"a": PEER}
     assert peer_changes(configured(states, wanted, NOW), wanted) == (wanted if is_reset else {})
 
 
@@ -147,7 +151,7 @@ def test_idle_peer_needs_no_handshake() -> None:
     expired = PeerState(PEER, NOW - 500, sent=100)
     states = {
         b"idle": expired,
-        b"connected": PeerState(PEER, NOW - 5, sent=200),
+        b"connected": PeerState(PEER, NOW - 5, sent=200, session_end=NOW + 1),
         b"never": PeerState(PEER),
         b"used": expired._replace(sent=200),
         b"still": expired,
@@ -158,6 +162,51 @@ def test_idle_peer_needs_no_handshake() -> None:
         b"used",
         b"still",
     ]
+
+
+@pytest.mark.parametrize("clock_error", [0, 7200, -7200])
+def test_peer_is_reset_once_and_only_after_its_session_whatever_the_clock(clock_error: int) -> None:
+    device = {b"a": PeerState(PEER, NOW + clock_error, sent=100, received=100)}
+    before: dict[bytes, PeerState] = {}
+    resets = []
+    for elapsed in range(0, 600, 10):
+        states = with_sessions(device, before, NOW + elapsed)
+        assert not list(waiting_for_handshake(states, before, {}, NOW + elapsed))
+        if peers_to_reset(states, before, NOW + elapsed):
+            resets.append(elapsed)
+            device = {b"a": PeerState(PEER)}
+        before = states
+    assert resets == [SESSION_LIFETIME]
+
+
+def test_peer_is_not_reset_while_its_handshakes_arrive() -> None:
+    assert not peers_to_reset({b"a": PeerState(PEER, received=296)}, {b"a": PeerState(PEER, received=148)}, NOW)
+
+
+def test_new_device_has_no_session() -> None:
+    before = with_sessions({b"a": PeerState(PEER, NOW)}, {}, NOW)
+    states = with_sessions({b"a": PeerState(PEER)}, before, NOW + 10)
+    assert list(waiting_for_handshake(states, before, {}, NOW + 10)) == [b"a"]
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_key_is_replaced_once_after_the_clock_has_gone_back(tmp_path: Path, restarts: bool) -> None:
+    file = tmp_path / "key"
+    keys = Keys(file, b"one")
+    keys.create_key()
+    now = time.time()
+    for moment in (now, now - 1, now + 7200, now + 9000):
+        keys.follow_clock(moment)
+        assert not keys.is_outdated
+    keys = Keys(file, b"one") if restarts else keys
+    keys.follow_clock(now + 1810)
+    assert keys.is_outdated
+    assert Keys(file, b"one").is_outdated
+    keys.create_key()
+    keys.switch()
+    for later in (keys, Keys(file, b"one")):
+        later.follow_clock(now + 1820)
+        assert not later.is_outdated
 
 
 def test_firewall_must_accept_only_the_ports_in_use() -> None:

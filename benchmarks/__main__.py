@@ -44,7 +44,7 @@ PROGRAMS = {
 RUNS = {
     "takeover_2500": "takeover --agents 2500 --processes 2",
     "cluster": "cluster --only worker_lost --only worker_lost_same_heartbeat --only single_task_lost"
-    " --only stall_4s --only stall_10s --only leader_killed",
+    " --only stall_4s --only stall_10s --only leader_killed --only leader_deaf",
     "takeover_10000": "takeover --agents 10000 --processes 2",
     "rolling": "rolling --only rolling_update --only crash",
     "writes": "writes",

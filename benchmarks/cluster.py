@@ -5,6 +5,7 @@
 
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -13,9 +14,13 @@ from benchmarks.report import summary
 from benchmarks.sides import Measure, compare, run_together
 from benchmarks.target import Target, engine_of
 from core.clock import SECOND
+from core.errors import PyswarmError
 from pyswarm.client.connection import Client
 from pyswarm.tools.dev import Host
 
+_NEVER = 60.0
+_HANDOVER_BACKOFF = 30.0
+"""Seconds after which a manager may hand over for the second time."""
 _STALL_AFTERMATH = 15.0
 """Seconds in which a node that is back from a stall connects again, and stops the tasks that it has lost."""
 
@@ -177,6 +182,27 @@ def leader_killed(target: Target) -> dict[str, Any]:
     return {"s": summary(seconds)}
 
 
+def leader_deaf(target: Target) -> dict[str, Any]:
+    """Measure the seconds from closing the leader's port 2377 until another manager accepts a write. 60 means never."""
+    rule, seconds = ("INPUT", "-i", "eth0", "-p", "tcp", "--dport", "2377", "-j", "DROP"), []
+    for _ in range(3):
+        leader = target.leader()
+        other = next(host for host in target.hosts if host.name.startswith("m") and host.name != leader.name)
+        api = target.api(other)
+        leader.run("iptables", "-I", *rule)
+        begin = time.monotonic()
+        while time.monotonic() < begin + _NEVER:
+            with suppress(PyswarmError, OSError):
+                target.create(api, f"after-{time.monotonic_ns()}", 0)
+                break
+            time.sleep(0.02)
+        seconds.append(min(time.monotonic() - begin, _NEVER))
+        leader.run("iptables", "-D", *rule)
+        time.sleep(_HANDOVER_BACKOFF)
+        target.wait(lambda: target.count_ready() == len(target.hosts), pause=0.1)
+    return {"s": summary(seconds)}
+
+
 def footprint(target: Target) -> dict[str, Any]:
     leader = target.leader()
     time.sleep(5)
@@ -205,6 +231,7 @@ MEASURES: dict[str, Measure] = {
     "stall_4s": partial(stall, 4),
     "stall_10s": partial(stall, 10),
     "leader_killed": leader_killed,
+    "leader_deaf": leader_deaf,
 }
 
 if __name__ == "__main__":

@@ -56,6 +56,8 @@ class Member:
     """A learner has no vote until it has received all committed entries."""
     has_same_version: bool | None = True
     """Whether it has this member's version. None until it has connected to this member."""
+    fault: str = ""
+    """Empty here. The caller of `members` can add what it knows."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -78,6 +78,11 @@ class ClusterView:
             return self.no_quorum()
         if not self.status.leader:
             return self.no_leader()
+        if self.status.is_leader:
+            return Unavailable(
+                f"the leader, {self.leadership.leader_addr}, is this manager, and is too slow: check its load and "
+                "disk, and try again in a moment"
+            )
         return Unavailable(f"the leader, {self.leadership.leader_addr}, does not answer; try again in a moment")
 
     def no_quorum(self) -> NoQuorum:

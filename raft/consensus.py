@@ -55,6 +55,8 @@ class RaftNode:
         self.cluster_id = owner.cluster_id
         self.removed = asyncio.Event()
         """Set when another member reports that this member was removed."""
+        self.on_refusal: Callable[[str, PyswarmError], None] = lambda member_id, error: None
+        """Gets the error with which the stream to a member has ended."""
         self._credentials = credentials
         self._timing = timing
         self._applier = Applier(machine)
@@ -65,7 +67,7 @@ class RaftNode:
         self._mailbox.stuck = self._loop_blocked
         self._algorithm = Algorithm(state, timing, self._mailbox, Random())
         self._thread = RaftThread(self._algorithm, loop, self._fail)
-        self._links = Links(self.own, credentials, self._algorithm.post, self._moved, self._was_removed)
+        self._links = Links(self.own, credentials, self._algorithm.post, self._moved, self._was_removed, self._refused)
         self._view = ClusterView(self.own, self._links.reachable, state.membership.current)
         self.formats = Formats(self.own.node_id)
         self._proposals = Proposals(self._view, self._applier, self._algorithm, timing)
@@ -90,6 +92,12 @@ class RaftNode:
     def joined(self) -> bool:
         """Whether this node's log lists it as a member. If not, call `join`."""
         return self.own.node_id in self.configuration.peers
+
+    @property
+    def is_in_own_log(self) -> bool:
+        """Whether the log has the entry that added this very member, and so all that the cluster wrote before."""
+        peer = self.configuration.peers.get(self.own.node_id)
+        return peer is not None and peer.incarnation == self.own.incarnation
 
     @property
     def applied(self) -> int:
@@ -380,6 +388,9 @@ class RaftNode:
 
     def _moved(self) -> None:
         self._members.record_addresses()
+
+    def _refused(self, member_id: str, error: PyswarmError) -> None:
+        self.on_refusal(member_id, error)
 
     def _was_removed(self) -> None:
         if not self.removed.is_set():

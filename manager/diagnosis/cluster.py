@@ -3,8 +3,9 @@
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
-from core.model import Node, Reachability, Service
+from core.model import Node, NodeState, Reachability, Service
 from core.model.autoscale import AutoscaleStatus
+from core.model.node import LeaderFault
 from manager.diagnosis.clocks import of_clocks
 from manager.diagnosis.encryption import of_conversion
 from manager.diagnosis.nodes import of_nodes, subject_of_node
@@ -41,13 +42,23 @@ def of_objects(view: View, now: int) -> list[Finding]:
         *of_tokens(view, now),
     )
     of_stacks = (*of_releases(view, now), *of_worse_paths(view, now), *of_expiries(view, now))
-    of_cluster = (*of_versions(view), *of_conversion(view), *of_notifiers(view))
+    of_cluster = (*_of_former_managers(view), *of_versions(view), *of_conversion(view), *of_notifiers(view))
     return [*of_cluster, *of_nodes(view, now), *of_clocks(view), *of_data, *of_stacks]
+
+
+def _of_former_managers(view: View) -> Iterator[Finding]:
+    for manager in view.cluster.former_managers if view.cluster is not None else ():
+        if manager.has_returned:
+            name = f"{manager.hostname} at {manager.addr}" if manager.addr else manager.hostname
+            message = f"the removed manager {name} runs again, and is kept out of the cluster"
+            remedy = "switch it off, or run `pyswarm leave --force` on it and join it again; its volumes stay"
+            yield Finding(Code.REMOVED_MANAGER, Severity.WARNING, message, remedy, subject=CLUSTER)
 
 
 def of_managers(nodes: Sequence[Node]) -> Iterator[Finding]:
     """Yield the findings about the quorum. `nodes` have the reachability that the leader sees."""
     yield from of_outdated_managers(nodes)
+    yield from (_of_faulty_leader(node) for node in nodes if node.leader_fault)
     managers = [(node, node.manager.reachability) for node in nodes if node.manager is not None]
     lost = [node for node, reachability in managers if reachability is not Reachability.REACHABLE]
     reachable = len(managers) - len(lost)
@@ -66,10 +77,28 @@ def of_managers(nodes: Sequence[Node]) -> Iterator[Finding]:
         yield Finding(Code.QUORUM, Severity.WARNING, message, "add a third, or demote one", subject=CLUSTER)
 
 
+def _of_faulty_leader(leader: Node) -> Finding:
+    if leader.leader_fault == LeaderFault.DEAF:
+        message = "the leader reaches the other managers, but does not hear their nodes, so the fault is its own"
+        remedy = _open_port(leader)
+    else:
+        message = "the leader gets too little CPU time, so changes are slow or fail"
+        remedy = "find what uses its CPUs or memory, or give it more"
+    return Finding(Code.LEADER, Severity.ERROR, message, remedy, subject=subject_of_node(leader))
+
+
+def _open_port(manager: Node) -> str:
+    assert manager.manager is not None
+    return f"open its TCP port {manager.manager.addr.rpartition(':')[2]} for the other nodes"
+
+
 def _repair_of(manager: Node) -> str:
     if manager.description is not None and manager.description.has_other_version:
         return "upgrade it with `pyswarm node upgrade`"
-    return "repair its disk" if manager.has_hung_disk else "restart it"
+    if manager.has_hung_disk:
+        return "repair its disk"
+    # A node that is ready has a connection to the leader, so only the other direction fails.
+    return f"{_open_port(manager)} or restart it" if manager.status.state is NodeState.READY else "restart it"
 
 
 def completed(

@@ -10,11 +10,13 @@ from core.errors import FailedPrecondition, NotLeader, Unavailable
 from core.ids import IdSource
 from core.logs import logger
 from core.model import NodeDescription, Role
+from core.model.node import LeaderFault
 from identity.model import NodeIdentity
 from manager.dispatcher.feed import Feed
 from manager.dispatcher.leader_term import LeaderTerm
-from manager.dispatcher.liveness import CatchUp
+from manager.dispatcher.liveness_monitor import CatchUp, HandOver
 from manager.dispatcher.nodes import Machine, is_registered
+from manager.dispatcher.self_check import HandoverBackoff
 from manager.dispatcher.session import AgentSession
 from manager.dispatcher.wake_queue import WakeQueue
 from manager.rules.nodes import is_outdated
@@ -44,6 +46,7 @@ class Dispatcher[Feeds: Sequence[Feed]]:
         leadership: Callable[[], Leadership],
         on_suspicion: Callable[[], None],
         catch_up: CatchUp,
+        hand_over: HandOver,
         new_feeds: Callable[[Feed], Feeds],
         timeout_factor: int = 1,
     ) -> None:
@@ -62,6 +65,8 @@ class Dispatcher[Feeds: Sequence[Feed]]:
             on_suspicion,
             self._sessions,
             catch_up,
+            hand_over,
+            HandoverBackoff(),
             timeout_factor,
             new_feeds,
         )
@@ -70,6 +75,11 @@ class Dispatcher[Feeds: Sequence[Feed]]:
     def sessions(self) -> Mapping[str, AgentSession]:
         """Maps node ids to open sessions. The mapping changes when sessions begin and end."""
         return self._sessions
+
+    @property
+    def fault(self) -> LeaderFault | None:
+        """The fault that this manager finds in itself while it leads."""
+        return self._term.self_check.fault if self._term is not None else None
 
     def is_suspect(self, node_id: str) -> bool:
         """Return whether the node's connection is broken. Such a node gets no new tasks."""

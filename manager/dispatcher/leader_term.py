@@ -23,9 +23,11 @@ from manager.dispatcher import nodes
 from manager.dispatcher.clones import Clones
 from manager.dispatcher.feed import Feed, Session, Term, Timer
 from manager.dispatcher.info import cluster_info, cluster_timing, session_info, time_on_former_period
-from manager.dispatcher.liveness import CatchUp, Liveness, LivenessMonitor
+from manager.dispatcher.liveness import Liveness
+from manager.dispatcher.liveness_monitor import CatchUp, HandOver, LivenessMonitor
 from manager.dispatcher.nodes import Machine, RegistrationLimit
 from manager.dispatcher.reports import read_report
+from manager.dispatcher.self_check import HandoverBackoff, SelfCheck
 from manager.dispatcher.session import AgentSession
 from manager.dispatcher.task_feed import TaskFeed
 from manager.dispatcher.wake_queue import WakeQueue
@@ -67,6 +69,8 @@ class LeaderTerm[Feeds: Sequence[Feed]]:
         on_suspicion: Callable[[], None],
         sessions: dict[str, AgentSession],
         catch_up: CatchUp,
+        hand_over: HandOver,
+        backoff: HandoverBackoff,
         timeout_factor: int,
         new_feeds: Callable[[Feed], Feeds],
         number: int,
@@ -89,7 +93,10 @@ class LeaderTerm[Feeds: Sequence[Feed]]:
         self._registrations = RegistrationLimit()
         self._clones = Clones(store, self._all_sessions, self.liveness, self._nodes, clock.now())
         self._wake_queue = WakeQueue()
-        self._monitor = LivenessMonitor(self.liveness, self._writes, clock, catch_up, self._heartbeats_missed)
+        self.self_check = SelfCheck(self.liveness, members, backoff)
+        self._monitor = LivenessMonitor(
+            self.liveness, self._writes, clock, catch_up, self._heartbeats_missed, self.self_check, hand_over
+        )
         self._timer_errors: asyncio.Queue[Exception] = asyncio.Queue()
         writers = self._nodes.update, self._write_report, self._submit
         term = Term(store, clock, self._call_later, sessions, self._release, *writers)
@@ -190,6 +197,7 @@ class LeaderTerm[Feeds: Sequence[Feed]]:
         is_served = node.description is not None and not node.description.has_other_version
         feeds = self.feeds if is_served else ()
         session = AgentSession(self._ids(), node.id, identity.role, self._number, feeds, self._wake_queue)
+        session.epoch = self._store.cluster.epoch if self._store.cluster is not None else 0
         (self._sessions if is_served else self._of_other_versions)[node.id] = session
         session.send_info(session_info(self._cluster, node))
         for feed in feeds:

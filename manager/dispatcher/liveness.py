@@ -1,18 +1,8 @@
-"""Marks a node as down if it sends no heartbeats."""
+"""The deadlines of the nodes' heartbeats."""
 
-import asyncio
-from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence
-from contextlib import contextmanager
-from functools import partial
+from collections.abc import Iterable
 
-from core.clock import SECOND, Clock
-from core.logs import logger
-from core.model import NodeState
 from core.timing import ClusterTiming
-from manager.dispatcher import nodes
-from manager.dispatcher.writes import WriteQueue
-from manager.rules.cluster_time import cluster_time
-from manager.state.store import Transaction
 
 _FEW_SHARE = 10
 """If at most 1/10 of the nodes have not connected to a new leader, these nodes have probably failed."""
@@ -41,6 +31,7 @@ class Liveness:
         self._few = 0
         self._longer_period_until = 0
         """Until this time (ns), the next heartbeat of a node may still follow an earlier, longer period."""
+        self._held_until = 0
 
     def change_timing(self, timing: ClusterTiming, now: int) -> None:
         """Use new times. A node applies a shorter period only after the heartbeat that it has already scheduled."""
@@ -124,8 +115,23 @@ class Liveness:
     def is_suspect(self, node_id: str) -> bool:
         return node_id in self._suspects
 
+    def is_silent(self, node_id: str, now: int) -> bool:
+        """Return whether a node that counts as alive is overdue, or soon will be."""
+        return self._deadlines.get(node_id, self._expected_until) - now < self.timing.heartbeat_limit // 2
+
+    def are_most_silent(self, now: int) -> bool:
+        """Return whether most nodes are silent. One of all nodes is the leader's own, which does not count."""
+        alive = (*self._deadlines, *self._expected)
+        return 2 * sum(self.is_silent(node_id, now) for node_id in alive) > len(alive) - 1
+
+    def hold(self, until: int) -> None:
+        """Let no node be overdue before this time (ns)."""
+        self._held_until = until
+
     def take_overdue(self, now: int) -> list[str]:
         """Return the nodes whose deadline has passed. These nodes become suspect."""
+        if now < self._held_until:
+            return []
         gone = [node_id for node_id, deadline in self._deadlines.items() if deadline <= now]
         for node_id in gone:
             del self._deadlines[node_id]
@@ -137,7 +143,8 @@ class Liveness:
 
     def next_deadline(self) -> int | None:
         expected = (self._expected_until,) if self._expected else ()
-        return min((*self._deadlines.values(), *expected), default=None)
+        first = min((*self._deadlines.values(), *expected), default=None)
+        return None if first is None else max(first, self._held_until)
 
     def extend_deadlines(self, duration: int) -> None:
         """Extend all deadlines by `duration` (ns), the time for which this manager did not run."""
@@ -152,91 +159,3 @@ class Liveness:
             self._expected.discard(node_id)
             earliest = self._earliest if len(self._expected) <= self._few else self._expected_until
             self._expected_until = max(earliest, now + self._extension)
-
-
-_RETRY = 0.2
-_MOST_NAMED = 10
-
-log = logger("manager.dispatcher")
-
-
-CatchUp = Callable[[], Awaitable[None]]
-"""Waits until this manager has read the messages that it has received."""
-
-
-class LivenessMonitor:
-    """Calls `on_overdue` for each node that sends no heartbeats. Then marks the node as down in the store."""
-
-    def __init__(
-        self, liveness: Liveness, writes: WriteQueue, clock: Clock, catch_up: CatchUp, on_overdue: Callable[[str], None]
-    ) -> None:
-        self._catch_up = catch_up
-        self._liveness = liveness
-        self._writes = writes
-        self._clock = clock
-        self._on_overdue = on_overdue
-
-    async def expect(self, node_ids: Sequence[str], standbys: Collection[str], delay: int) -> None:
-        """Mark the nodes as UNKNOWN until they connect to this new leader. `standbys` are connected already."""
-        unknown = [node_id for node_id in node_ids if node_id not in standbys]
-        await self._set_states(unknown, NodeState.UNKNOWN, nodes.NOT_CONNECTED)
-        self._liveness.expect(node_ids, self._clock.now(), bool(standbys), delay)
-
-    async def run(self) -> None:
-        async with asyncio.TaskGroup() as writing:
-            while True:
-                now, deadline = self._clock.now(), self._liveness.next_deadline()
-                period = self._liveness.timing.heartbeat_period
-                pause = period if deadline is None else min(period, deadline - now)
-                with self._extending_deadlines(max(0, pause)):
-                    if pause > 0:
-                        await asyncio.sleep(pause / SECOND)
-                        continue
-                    # A busy manager may not have read heartbeats that have arrived in time.
-                    await self._catch_up()
-                    if overdue := self._find(now):
-                        writing.create_task(self._set_states(overdue, NodeState.DOWN, "heartbeat failure"))
-
-    @contextmanager
-    def _extending_deadlines(self, expected: int) -> Iterator[None]:
-        """Extend the deadlines if the block takes much longer than `expected` (ns)."""
-        time = asyncio.get_running_loop().time
-        begin = time()
-        yield
-        late = int((time() - begin) * SECOND) - expected
-        if late > self._liveness.timing.heartbeat_period // 2:
-            log.warning("this manager was busy or suspended: extending heartbeat deadlines", seconds=late / SECOND)
-            self._liveness.extend_deadlines(late)
-
-    def _find(self, now: int) -> list[str]:
-        overdue = self._liveness.take_overdue(now)
-        if overdue:
-            log.warning("nodes are down", count=len(overdue), nodes=overdue[:_MOST_NAMED])
-        for node_id in overdue:
-            self._on_overdue(node_id)
-        return overdue
-
-    async def _set_states(self, node_ids: Sequence[str], state: NodeState, message: str) -> None:
-        """Set the state of those given nodes that still send no heartbeats. Retry failed writes.
-
-        DOWN is not urgent, so that a node's last status reports are stored before its tasks are replaced.
-        """
-
-        def is_overdue(node_id: str) -> bool:
-            return not self._liveness.is_alive(node_id)
-
-        def decide(tx: Transaction, node_id: str) -> None:
-            nodes.set_state(tx, node_id, state, message, is_overdue, cluster_time(tx, noticed_at))
-
-        noticed_at = self._clock.now()
-        while True:
-            writes = [
-                self._writes.submit(partial(decide, node_id=node_id), urgent=state is not NodeState.DOWN)
-                for node_id in node_ids
-            ]
-            results = await asyncio.gather(*writes, return_exceptions=True)
-            errors = [result for result in results if result is not None]
-            if not errors:
-                return
-            log.warning("the state of nodes was not written; trying again", error=str(errors[0]))
-            await asyncio.sleep(_RETRY)

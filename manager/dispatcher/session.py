@@ -29,6 +29,7 @@ class AgentSession:
         self.role = role
         """The role in the certificate with which the session was opened."""
         self.machine = Machine()
+        self.epoch = 0
         self.last_message_at = 0
         self.other_machines: dict[str, int] = {}
         """When (ns) other machines have first called as this node during the session, by their ids or addresses."""
@@ -116,7 +117,9 @@ class AgentSession:
             before = self._sent_info
             self._sent_info = sha256(info.SerializeToString(deterministic=True)).digest()
             if not before:
-                welcome = pb.Welcome(session_id=self.id, info=info, term=self._term, has_same_version=bool(self._feeds))
+                welcome = pb.Welcome(
+                    session_id=self.id, info=info, term=self._term, has_same_version=bool(self._feeds), epoch=self.epoch
+                )
                 yield pb.DispatcherMessage(welcome=welcome)
             elif self._sent_info != before:
                 yield pb.DispatcherMessage(info=info)

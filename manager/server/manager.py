@@ -3,11 +3,13 @@
 import asyncio
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 
 import grpc
 
 from core.clock import Clock, SteadyClock, WallClock
+from core.epochs import Epoch
 from core.errors import NotLeader, PyswarmError, Unavailable
 from core.event_loop import catch_up_with_grpc
 from core.faults import Part, keep_all_running, keep_running
@@ -21,7 +23,7 @@ from core.progress import describe_log
 from identity.access import AccessInterceptor
 from identity.channels import SERVER_OPTIONS, listen, with_longer_timeouts
 from identity.credentials import Credentials
-from manager.ca import Authority, NodeCAService, authorize, bootstrap_server, only_root
+from manager.ca import Authority, NodeCAService, bootstrap_server, only_root
 from manager.control import Control, RoutedControl, add_control_to_server
 from manager.controllers import new_controllers
 from manager.dispatcher import Dispatcher, DispatcherServicer
@@ -39,6 +41,7 @@ from manager.routing.traffic import TrafficTable
 from manager.rules.ingress_network import create_ingress_network
 from manager.server.cluster_clock import ClusterClock
 from manager.server.config import Bootstrap, ManagerConfig, timing_for
+from manager.server.epochs import Epochs
 from manager.server.joining import announce, join
 from manager.server.leader import LeaderLoop
 from manager.server.measuring import measure_memory
@@ -59,6 +62,7 @@ from proto.attachments_pb2_grpc import add_AttachmentsServicer_to_server
 from proto.backups_pb2_grpc import add_RepositoriesServicer_to_server
 from proto.ca_pb2_grpc import add_NodeCAServicer_to_server
 from proto.dispatcher_pb2_grpc import add_DispatcherServicer_to_server
+from proto.epochs_pb2_grpc import add_EpochsServicer_to_server
 from proto.raft_pb2_grpc import add_RaftServicer_to_server
 from proto.streams_pb2_grpc import add_StreamsServicer_to_server
 from raft import Leadership, Locked, Member, mark_log, open_member, replay_log
@@ -71,7 +75,10 @@ log = logger("manager")
 
 
 class Manager:
-    """Must be created on the event loop. `leader_work` has further parts that run while this manager leads."""
+    """Must be created on the event loop. `leader_work` has further parts that run while this manager leads.
+
+    `on_superseded` gets the epoch of a recovery that has replaced this manager's cluster. It must stop the manager.
+    """
 
     def __init__(
         self,
@@ -83,6 +90,7 @@ class Manager:
         downloader: Downloader | None = None,
         restic: Restic | None = None,
         leader_work: Callable[[Manager], Mapping[str, Part]] = lambda manager: {},
+        on_superseded: Callable[[Epoch], None] = lambda epoch: None,
     ) -> None:
         self.store = Store()
         self._watches = Watches(self.store)
@@ -117,6 +125,7 @@ class Manager:
             lambda: self._raft.leadership,
             self._wake_controllers,
             catch_up_with_grpc,
+            self._raft.transfer_leadership,
             partial(new_feeds, replicator, new_id, downloader=downloader, on_traffic=self.traffic.add),
             credentials.timeout_factor,
         )
@@ -131,6 +140,10 @@ class Manager:
         self._sampler = UsageSampler(self.store, self.streams.open, clock, self._readings)
         self.authority = Authority(self.store, replicator, self._raft, credentials, WallClock(), new_id, self._read_log)
         self._roles = RoleManager(self.store, replicator, self._raft, self._dispatcher.is_worker)
+        self._epochs = Epochs(
+            self.store, replicator, credentials, self._raft, self._read_log, WallClock(), on_superseded
+        )
+        self._raft.on_refusal = self._epochs.refused_by
         self._loop = LeaderLoop(
             self.store,
             replicator,
@@ -155,7 +168,7 @@ class Manager:
             self.replicator,
             clock,
             read_barrier=self._raft.read_barrier,
-            members=self._raft.members,
+            members=self._members_with_fault,
             logs=self._logs.logs,
             is_suspect=self._dispatcher.is_suspect,
             invite=self._dispatcher.invite,
@@ -165,6 +178,10 @@ class Manager:
             measure_memory=lambda stack: measure_memory(self.store, self.streams.open, stack),
             watches=self._watches,
         )
+
+    def _members_with_fault(self) -> Sequence[Member]:
+        fault = self._dispatcher.fault or ""
+        return [replace(member, fault=fault) if member.leader else member for member in self._raft.members()]
 
     async def _until_connected(self, attachment_id: str) -> None:
         """Wait until an attached container can be reached from all nodes of its networks, but at most 2 s."""
@@ -251,6 +268,7 @@ class Manager:
         await _cancel(self._announcing)
         await _cancel(self._leading)
         await self._raft.stop()
+        await self._epochs.close()
         await self.control.close()
         self._local_control.close()
         self._dispatcher.close()
@@ -262,13 +280,14 @@ class Manager:
     async def _serve(self) -> None:
         config = self._config
         clock = WallClock()
-        interceptor = AccessInterceptor(partial(authorize, self.store), clock, self._only_root)
+        interceptor = AccessInterceptor(self._epochs.authorize, clock, self._only_root)
         self._watch_cluster(interceptor.end_outdated_streams)
         server = grpc.aio.server(
             interceptors=[SessionAdmission(), interceptor],
             options=with_longer_timeouts(SERVER_OPTIONS, self._credentials.timeout_factor),
         )
         add_RaftServicer_to_server(self._raft.servicer, server)
+        add_EpochsServicer_to_server(self._epochs, server)
         add_NodeCAServicer_to_server(NodeCAService(self.authority), server)
         add_control_to_server(self._local_control, server)
         add_DispatcherServicer_to_server(DispatcherServicer(self._dispatcher, self._logs), server)
@@ -341,6 +360,7 @@ class Manager:
             "the controllers": self._loop.run,
             "the sampling of usage": self._sampler.run,
             "the change of roles": self._roles.run,
+            "the search for former managers": self._epochs.run,
             "the issuing of certificates": lambda: IssuingLoop(self.store, self.replicator, clock, issuers).run(),
             "the ACME client": acme.run,
             "the making of the router's image": self._router_images.run if self._router_images else None,

@@ -5,9 +5,11 @@ from dataclasses import replace
 
 from core.errors import FailedPrecondition, NotFound, OutOfSequence
 from core.model import ManagerStatus, Node, NodeSpec, NodeState, Reachability, Role, TaskState, TaskStatus
+from core.model.cluster import FormerManager
 from manager.ca.cluster import with_removed_node
 from manager.hazards.nodes import refusals_of_removal
 from manager.hazards.quorum import refusals_of_update
+from manager.rules.epochs import with_former_managers
 from manager.rules.nodes import hostname_of
 from manager.state.lookup import find_node
 from manager.state.store import Transaction, View
@@ -19,9 +21,8 @@ def with_manager_status(node: Node, member: Member | None) -> Node:
     if member is None:
         return replace(node, manager=None) if node.manager is not None else node
     reachability = Reachability.REACHABLE if member.reachable else Reachability.UNREACHABLE
-    return replace(
-        node, manager=ManagerStatus(member.addr, member.leader, reachability, member.has_same_version is False)
-    )
+    status = ManagerStatus(member.addr, member.leader, reachability, member.has_same_version is False)
+    return replace(node, manager=status, leader_fault=member.fault)
 
 
 def update_node(
@@ -98,6 +99,8 @@ def forget_node(tx: Transaction, node: Node, now: int) -> None:
     """Remove a node without the checks of `remove_node`."""
     cluster = tx.cluster
     assert cluster is not None, "a store with nodes has a cluster"
+    if not node.never_manager:
+        cluster = with_former_managers(cluster, [FormerManager(node.id, hostname_of(node))])
     tx.update(with_removed_node(cluster, node, now))
     for task in list(tx.tasks_of_node(node.id)):
         if TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING:

@@ -14,8 +14,9 @@ from random import Random
 import grpc
 
 from core.backoff import Backoff
-from core.errors import InvalidArgument
+from core.errors import InvalidArgument, PyswarmError
 from core.logs import logger
+from core.transport.rpc import error_of
 from identity.credentials import Credentials
 from proto import raft_pb2 as pb
 from proto.raft_pb2_grpc import RaftStub
@@ -53,6 +54,7 @@ class Link:
         received: Callable[[str, Message], None],
         changed: Callable[[str, bool], None],
         removed: Callable[[], None],
+        refused: Callable[[str, PyswarmError], None],
     ) -> None:
         self.peer = peer
         self.up = False
@@ -62,6 +64,7 @@ class Link:
         self._received = received
         self._changed = changed
         self._removed = removed
+        self._refused = refused
         self._queue: deque[Message] = deque()
         self._queued = 0
         self._wake = asyncio.Event()
@@ -163,6 +166,7 @@ class Link:
                 metadata = cause.trailing_metadata()
                 if metadata is not None and REMOVED_KEY in metadata:
                     self._removed()
+                self._refused(self.peer.node_id, error_of(cause))
                 log.debug(
                     "cannot connect to a manager", node=self.peer.node_id, addr=self.peer.addr, reason=cause.details()
                 )

@@ -5,6 +5,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from random import Random
 
+from core.errors import PyswarmError
 from identity.credentials import Credentials
 from raft.algorithm.events import Connected, Disconnected, Event, Received
 from raft.membership import Configuration, Peer
@@ -20,12 +21,14 @@ class Links:
         post: Callable[[Event], None],
         moved: Callable[[], None],
         removed: Callable[[], None],
+        refused: Callable[[str, PyswarmError], None],
     ) -> None:
         self._own = own
         self._credentials = credentials
         self._post = post
         self._moved = moved
         self._removed = removed
+        self._refused = refused
         self._configuration = Configuration()
         self._rng = Random()
         self._links: dict[str, Link] = {}
@@ -89,7 +92,8 @@ class Links:
         await asyncio.gather(*self._closing)
 
     def _open(self, peer: Peer) -> Link:
-        return Link(self._own, peer, self._credentials, self._rng, self._received, self._changed, self._removed)
+        callbacks = self._received, self._changed, self._removed, self._refused
+        return Link(self._own, peer, self._credentials, self._rng, *callbacks)
 
     def _drop(self, node_id: str) -> None:
         task = asyncio.create_task(self._links.pop(node_id).close())

@@ -101,6 +101,7 @@ class SlowManager:
             lambda: self.consensus.leadership,
             lambda: self._loop.wake(),
             lambda: asyncio.sleep(0),  # messages wait in the same queue as this program's tasks
+            self.consensus.transfer_leadership,
             partial(new_feeds, self.replicator, new_id),
         )
         self._loop = LeaderLoop(

@@ -88,6 +88,7 @@ class Leader(OneManager):
             lambda: self.consensus.leadership,
             self._suspects,
             catch_up_with_grpc,
+            self.consensus.transfer_leadership,
             partial(new_feeds, self.replicator, new_id),
         )
         self.logs = LogBroker(self.store, self.dispatcher.sessions, clock, new_id, timeouts)

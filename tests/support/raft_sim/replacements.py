@@ -155,6 +155,7 @@ class SimulatedLinks:
         post: Callable[[Event], None],
         _moved: Callable[[], None],
         removed: Callable[[], None],
+        _refused: object,
     ) -> None:
         self.member = RUNNING.get()
         self.member.links = self

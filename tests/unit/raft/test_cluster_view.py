@@ -92,6 +92,10 @@ def test_slow_leader_does_not_report_a_lost_quorum() -> None:
     assert type(leading("abcde", unresponsive="e").no_response()) is Unavailable
 
 
+def test_slow_leader_names_itself() -> None:
+    assert "is this manager, and is too slow" in leading("abcde").no_response().message
+
+
 def test_leader_that_gets_responses_has_its_quorum_while_its_streams_reopen() -> None:
     assert type(leading("a").no_response()) is Unavailable
 

@@ -10,8 +10,10 @@ import pytest
 from core.clock import SECOND
 from core.timing import timing
 from manager.dispatcher.info import cluster_timing
-from manager.dispatcher.liveness import Liveness, LivenessMonitor
+from manager.dispatcher.liveness import Liveness
+from manager.dispatcher.liveness_monitor import LivenessMonitor
 from manager.dispatcher.nodes import RegistrationLimit
+from manager.dispatcher.self_check import HandoverBackoff, SelfCheck
 from manager.dispatcher.writes import WriteQueue
 from manager.server.config import TIMING
 from manager.state.store import Store
@@ -157,7 +159,9 @@ async def test_busy_manager_reads_waiting_heartbeats_before_it_marks_nodes_as_do
     async def catch_up() -> None:
         liveness.heartbeat("alive", clock.now())
 
-    monitor = LivenessMonitor(liveness, WriteQueue(OneManager(clock).replicator), clock, catch_up, overdue.append)
+    manager, check = OneManager(clock), SelfCheck(liveness, tuple, HandoverBackoff())
+    writes, hand_over = WriteQueue(manager.replicator), manager.consensus.transfer_leadership
+    monitor = LivenessMonitor(liveness, writes, clock, catch_up, overdue.append, check, hand_over)
     running = asyncio.create_task(monitor.run())
     await eventually("a node is overdue", lambda: overdue)
     running.cancel()

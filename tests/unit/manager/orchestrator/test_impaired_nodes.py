@@ -188,10 +188,10 @@ def test_slow_engine_stops_no_task_until_another_node_accepts_tasks(cluster, mod
 
 def test_hung_disk_of_an_unreachable_manager_gets_a_further_message_and_another_remedy(cluster):
     def problem() -> tuple[int, str]:
-        findings = of_managers([replace(cluster.node("a"), manager=ManagerStatus())])
+        findings = of_managers([replace(cluster.node("a"), manager=ManagerStatus("a:2377"))])
         (found,) = problems_in(cluster.store, findings, cluster.now).by_key.values()
         return found.stage, found.findings[0].remedy.split(",")[0]
 
-    assert problem() == (0, "restart it")
+    assert problem() == (0, "open its TCP port 2377 for the other nodes or restart it")
     report(cluster, "a", DISK)
     assert problem() == (1, "repair its disk")

@@ -7,11 +7,23 @@ from core.errors import InvalidArgument
 
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 """All control characters except tab and line feed. Some terminals also interpret the codes from 0x80 to 0x9f."""
+_LAYOUT = re.compile(r"[\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]")
+"""The bidirectional marks, which reorder the text around them, and the separators of lines and paragraphs."""
 
 
 def printable(text: str) -> str:
-    r"""Return `text` with each control character replaced by its code, such as `\x1b`. Tabs and line ends stay."""
-    return _CONTROL.sub(lambda match: f"\\x{ord(match[0]):02x}", text.replace("\r\n", "\n"))
+    r"""Return `text` with codes such as `\x1b` for control characters and layout marks. Tabs and line ends stay."""
+    return escape_layout(_CONTROL.sub(lambda match: f"\\x{ord(match[0]):02x}", text.replace("\r\n", "\n")))
+
+
+def one_line(text: str) -> str:
+    r"""Like `printable`, but also replace each line feed by `\n`."""
+    return printable(text.replace("\n", "\\n"))
+
+
+def escape_layout(text: str) -> str:
+    r"""Return `text` with codes such as `\u202e` for layout marks. JSON keeps its meaning."""
+    return _LAYOUT.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
 
 
 def has_control_characters(text: str) -> bool:

@@ -18,7 +18,7 @@ class Retry(Enum):
     REPEATABLE_WRITE = (Unavailable, UnknownOutcome)
 
 
-_DECLARED: dict[object, Retry] = {}
+_DECLARED: dict[Callable[..., object], Retry] = {}
 
 
 def read[Method: Callable[..., object]](method: Method) -> Method:
@@ -37,6 +37,11 @@ def repeatable_write[Method: Callable[..., object]](method: Method) -> Method:
     """Declare a change that takes effect only once even if it is repeated, for example because of a request id."""
     _DECLARED[method] = Retry.REPEATABLE_WRITE
     return method
+
+
+def is_write(name: str) -> bool:
+    """Return whether `api` declares a change with this name."""
+    return any(method.__name__ == name and retry is not Retry.READ for method, retry in _DECLARED.items())
 
 
 def retry_of(method: Callable[..., object]) -> Retry:

@@ -15,7 +15,7 @@ from urllib.parse import quote
 
 from core.errors import FailedPrecondition, InvalidArgument, PyswarmError, Unavailable
 from pyswarm.client.errors import ApiError, CannotConnect, ConnectionLost
-from pyswarm.client.failover import Effect, Failover
+from pyswarm.client.failover import Effect, Failover, Outcome
 from pyswarm.client.reads import ApiPath as ApiPath
 from pyswarm.client.reads import Headers, Query, Read, batch_of, target_of
 from pyswarm.client.remembered import Key, Remembered, Response, response_of
@@ -100,6 +100,10 @@ class Client:
     def interruptions(self) -> int:
         """A number that grows with each lost connection, and each change of the manager."""
         return self._failover.lost_connections + (self._tunnel.switches if self._tunnel else 0)
+
+    @property
+    def interrupted_change(self) -> Outcome | None:
+        return self._failover.interrupted_change
 
     @property
     def host(self) -> str:

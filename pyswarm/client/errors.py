@@ -1,5 +1,6 @@
 """Errors of calls to the daemon, and of operations that consist of several calls."""
 
+import re
 from collections.abc import Callable, Sequence
 
 from core.errors import (
@@ -23,6 +24,7 @@ UNAVAILABLE = 503
 LEADER_TIMEOUT = 504
 
 DAEMON_PREFIX = "Error response from daemon: "
+_RETRY_ADVICE = re.compile(r"[.:;] try again[^.\n]*", re.IGNORECASE)
 
 
 class ApiError(PyswarmError):
@@ -84,6 +86,15 @@ class TimedOut(PyswarmError):
 
 class OperationFailed(PyswarmError):
     """An operation, such as a deployment, has not reached its goal. The message is complete and may have many lines."""
+
+
+class StoppedWaiting(OperationFailed):
+    """A command has given up in an outage. The message says what has become of its change."""
+
+
+def without_retry_advice(message: str) -> str:
+    """Return the message without the daemon's advice to try again, which holds only for a single request."""
+    return _RETRY_ADVICE.sub("", message)
 
 
 def unless_not_found[*Arguments, T](call: Callable[[*Arguments], T], *arguments: *Arguments) -> T | None:

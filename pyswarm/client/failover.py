@@ -28,6 +28,16 @@ class Effect(Enum):
     """Its body can be read only once."""
 
 
+class Outcome(Enum):
+    """What has become of a client's changes."""
+
+    MADE = auto()
+    UNKNOWN = auto()
+
+
+_CHANGES = (Effect.CHANGE, Effect.GUARDED_CHANGE)
+
+
 class Managers(Protocol):
     """A tunnel that can lead to one of several managers."""
 
@@ -47,6 +57,13 @@ class Failover:
         """Set for a command that waits. It gets the reason for a long wait."""
         self.lost_connections = 0
         self._has_reached_daemon = False
+        self._outcome: Outcome | None = None
+        self._is_in_outage = False
+
+    @property
+    def interrupted_change(self) -> Outcome | None:
+        """None, unless the last request has met an outage, and a change was or may have been made."""
+        return self._outcome if self._is_in_outage else None
 
     def run[T](self, attempt: Callable[[], T], effect: Effect) -> T:
         """Return the result of `attempt`, which sends the request.
@@ -64,7 +81,7 @@ class Failover:
                 is_first = first_failure == math.inf
                 first_failure = min(first_failure, time.monotonic())
                 waited = time.monotonic() - first_failure
-                self._note(error)
+                self._note(error, effect)
                 if not _is_outage(error, is_first):
                     raise _final_error(error, effect, may_be_made) from None
                 self._limit.note_failure(start if effect is Effect.READ else time.monotonic())
@@ -79,10 +96,16 @@ class Failover:
                     has_warned = True
             else:
                 self._has_reached_daemon = True
+                self._is_in_outage = False
+                if effect in _CHANGES:
+                    self._outcome = Outcome.MADE
                 return result
             time.sleep(INTERVAL)
 
-    def _note(self, error: PyswarmError) -> None:
+    def _note(self, error: PyswarmError, effect: Effect) -> None:
+        self._is_in_outage = is_temporary(error) or _has_unknown_outcome(error) or isinstance(error, TimedOut)
+        if _leaves_change_open(error, effect):
+            self._outcome = Outcome.UNKNOWN
         if isinstance(error, ConnectionLost):
             self.lost_connections += 1
         if isinstance(error, ApiError) and is_temporary(error) and self._managers is not None:
@@ -122,8 +145,7 @@ def _was_not_carried_out(error: PyswarmError) -> bool:
 
 def _leaves_change_open(error: PyswarmError, effect: Effect) -> bool:
     """Return whether the request is a change that may have been made in spite of the error."""
-    is_change = effect in (Effect.CHANGE, Effect.GUARDED_CHANGE)
-    return is_change and (_has_unknown_outcome(error) or isinstance(error, TimedOut))
+    return effect in _CHANGES and (_has_unknown_outcome(error) or isinstance(error, TimedOut))
 
 
 def _may_repeat(error: PyswarmError, effect: Effect) -> bool:

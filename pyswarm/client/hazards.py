@@ -3,6 +3,7 @@
 from collections.abc import Callable, Sequence
 
 from core.settings.releases import Action
+from core.text import one_line
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import fail_if
 from pyswarm.client.reads import Read
@@ -33,8 +34,8 @@ def report(hazards: Sequence[api.Hazard], warn: Callable[[str], None]) -> None:
     """Report the warnings, and raise OperationFailed with all refusals."""
     for hazard in hazards:
         if not hazard["Refusal"]:
-            warn(f"WARNING: {hazard['Message']}")
-    fail_if([f"{hazard['Message']}. {hazard['Refusal']}" for hazard in hazards if hazard["Refusal"]])
+            warn(f"WARNING: {one_line(hazard['Message'])}")
+    fail_if([one_line(f"{hazard['Message']}. {hazard['Refusal']}") for hazard in hazards if hazard["Refusal"]])
 
 
 def release_proposal(changed: Sequence[api.ReleasedService]) -> api.Proposal:

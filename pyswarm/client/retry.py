@@ -11,8 +11,10 @@ from pyswarm.client.errors import (
     ApiError,
     CannotConnect,
     OperationFailed,
+    StoppedWaiting,
     TimedOut,
     reason_in,
+    without_retry_advice,
 )
 
 INTERVAL = 0.2
@@ -30,7 +32,7 @@ QUIET_TIME = 2.0
 def with_retries[T](call: Callable[[], T], advice: str) -> T:
     """Return the result of `call`. Repeat it for up to 30 s while the cluster has no leader or the daemon is down.
 
-    After that, raise OperationFailed with the last error and `advice`, a sentence about the state of the change.
+    After that, raise StoppedWaiting with the last error and `advice`, a sentence about the state of the change.
     The end of the user's login also gets the advice. Other errors are raised at once.
     """
     return across_restarts(call, advice, lambda text: None, SHORT_TIMEOUT)
@@ -48,15 +50,15 @@ def across_restarts[T](
         try:
             return call()
         except TimedOut as error:
-            raise OperationFailed(f"{error.message}\n{advice}") from None
+            raise StoppedWaiting(f"{error.message}\n{advice}") from None
         except PyswarmError as error:
             if _has_login_ended(error):
-                raise OperationFailed(f"{error.message}\n{advice}") from None
+                raise StoppedWaiting(f"{error.message}\n{advice}") from None
             if not is_temporary(error):
                 raise
             waited = time.monotonic() - begin
             if waited > max(timeout, SHORT_TIMEOUT):
-                raise OperationFailed(f"{error.message}\n{advice}") from None
+                raise StoppedWaiting(f"{error.message}\n{advice}") from None
             if waited > QUIET_TIME and not has_warned:
                 warn(waiting_note(error))
                 has_warned = True
@@ -70,7 +72,7 @@ def _has_login_ended(error: PyswarmError) -> bool:
 
 
 def waiting_note(error: PyswarmError) -> str:
-    return f"Waiting for the daemon: {reason_in(error)}".splitlines()[0]
+    return f"Waiting for the daemon: {without_retry_advice(reason_in(error))}".splitlines()[0]
 
 
 def wait_until(failure: str, why_not: Callable[[], str], timeout: float = RESTART_TIMEOUT, stable: int = 1) -> None:

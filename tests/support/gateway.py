@@ -68,14 +68,20 @@ class RunningGateway:
         return await self._stack.enter_async_context(aiohttp.ClientSession("http://daemon", connector=connector))
 
 
-@asynccontextmanager
-async def gateway_for(node: FakeNode, **settings) -> AsyncIterator[RunningGateway]:
-    """Enable and run the gateway. `settings` are further fields of GatewaySpec."""
-    cluster, now = node.cluster, time.time_ns()
+async def add_root(cluster: MemoryCluster, now: int) -> Certificate:
+    """Store the root certificate that a gateway needs. A cluster in memory issues none."""
     issued = issue_root("test", b"", now)
     root = with_chain(Certificate(new_id(), spec=ROOT_SPEC, is_used=True), issued.chain, issued.key)
     assert cluster.store.named(Certificate, ROOT) is None
     await cluster.write(lambda tx: tx.create(root))
+    return root
+
+
+@asynccontextmanager
+async def gateway_for(node: FakeNode, **settings) -> AsyncIterator[RunningGateway]:
+    """Enable and run the gateway. `settings` are further fields of GatewaySpec."""
+    cluster, now = node.cluster, time.time_ns()
+    root = await add_root(cluster, now)
     manager = cluster.nodes[node.local.node_id]
     await cluster.write(lambda tx: tx.change(manager, status=replace(manager.status, addr="127.0.0.1")))
     async with AsyncExitStack() as stack:

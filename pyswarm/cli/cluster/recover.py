@@ -23,6 +23,7 @@ from pyswarm.cli.volume.progress import RecoveryProgress
 from pyswarm.cli.volume.waiting import wait_for_reports
 from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.contexts import Contexts
+from pyswarm.client.failover import Effect
 from pyswarm.client.formatting import ago, local_time
 from pyswarm.client.inputs.files import read_all, read_text
 from pyswarm.client.ssh.address import parse_address
@@ -124,7 +125,7 @@ def _read_credentials(source: str, yes: bool) -> str:
 
 def _start(client: Client, request: dict[str, object], yes: bool) -> list[str]:
     """Show the plan, and start the cluster. Return the names of the volumes that it restores."""
-    plan = client.post(ApiPath[api.RecoveryPlan]("/pyswarm/recovery/plan"), request)
+    plan = client.post(ApiPath[api.RecoveryPlan]("/pyswarm/recovery/plan"), request, effect=Effect.READ)
     print_text("\n".join(_described(plan, not request["WithoutVolumes"], time.time())))
     if plan["Answering"] and not request["Trial"]:
         raise OldClusterAnswers(plan["Answering"])

@@ -8,7 +8,7 @@ from datetime import datetime
 import click
 
 from core.clock import SECOND
-from pyswarm.cli.output.printing import print_text
+from pyswarm.cli.output.printing import print_lines
 from pyswarm.cli.output.template import NoValue, Template, Value, dump_json
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import filter_option, filters_of, parse_moment
@@ -41,7 +41,7 @@ def events(client: Client, filters: tuple[tuple[str, str], ...], since: str, unt
         elif parsed is not None:
             click.echo(parsed.render(event, _field))
         else:
-            print_text(event_line(event))
+            print_lines([event_line(event)])
 
 
 def event_line(event: api.Event) -> str:

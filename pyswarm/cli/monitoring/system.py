@@ -10,7 +10,7 @@ from core.clock import SECOND
 from core.settings.releases import SWARM
 from core.settings.volumes import Policy
 from core.units import format_duration, format_size
-from pyswarm.cli.output.printing import print_object, print_text
+from pyswarm.cli.output.printing import print_lines, print_object
 from pyswarm.cli.parsing.commands import Group, command
 from pyswarm.cli.parsing.options import inspect_format_option
 from pyswarm.client.connection import ApiPath, Client
@@ -40,9 +40,8 @@ def info(client: Client, template: str) -> None:
     if template:
         print_object(found, template)
         return
-    print_text("\n".join(_lines(found)))
-    for warning in found.get("Warnings") or ():
-        print_text(warning, err=True)
+    print_lines(_lines(found))
+    print_lines(found.get("Warnings") or (), err=True)
 
 
 def _lines(found: api.Info) -> Iterator[str]:

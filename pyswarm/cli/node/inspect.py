@@ -46,7 +46,7 @@ def pretty_node(found: api.Node) -> Iterator[str]:
         yield f"Pyswarm Version:\t{version}"
     yield from _engine(description.get("Engine") or {})
     if tls := description.get("TLSInfo"):  # during a rotation, it may lack the root or the issuer
-        yield f"TLS Info:\n TrustRoot:\n{tls.get('TrustRoot', '')}"
+        yield from ("TLS Info:", " TrustRoot:", *tls.get("TrustRoot", "").split("\n"))
         yield f" Issuer Subject:\t{tls.get('CertIssuerSubject', '')}"
         yield f" Issuer Public Key:\t{tls.get('CertIssuerPublicKey', '')}"
 

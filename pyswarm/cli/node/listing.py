@@ -7,7 +7,7 @@ import click
 
 from core.units import format_size
 from core.versions import mixed_versions
-from pyswarm.cli.output.printing import Listing, print_listing, print_text
+from pyswarm.cli.output.printing import Listing, print_lines, print_listing
 from pyswarm.cli.output.task_list import print_tasks, task_flags
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import FlagValue, command, for_each
@@ -75,8 +75,7 @@ def list_nodes(
         rows = [Row(row, **_usage(usage.get(row["ID"]))) for row in rows]
     print_listing(_USAGE_LISTING if shows_usage else LISTING, rows, template, quiet)
     if not quiet:
-        for warning in _warnings(swarm, nodes):
-            print_text(warning, err=True)
+        print_lines(_warnings(swarm, nodes), err=True)
 
 
 def _warnings(swarm: api.SwarmInfo, nodes: Sequence[api.Node]) -> Iterator[str]:

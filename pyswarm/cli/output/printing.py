@@ -7,7 +7,7 @@ from functools import cache
 
 import click
 
-from core.text import printable
+from core.text import one_line, printable
 from pyswarm.cli.output.api_fields import api_field
 from pyswarm.cli.output.hints import with_hint_flags
 from pyswarm.cli.output.template import Row, Template, dump_json, row_field
@@ -74,9 +74,15 @@ def print_text(text: str, err: bool = False) -> None:
     click.echo(printable(with_hint_flags(text)), err=err)
 
 
+def print_lines(lines: Iterable[str], err: bool = False) -> None:
+    """Print each item as one line, even if a user's text in it has a line feed."""
+    for line in lines:
+        print_text(one_line(line), err)
+
+
 def print_warnings(texts: Iterable[str]) -> None:
     for text in texts:
-        print_once(f"WARNING: {text}")
+        print_once(f"WARNING: {one_line(text)}")
 
 
 @cache
@@ -149,7 +155,7 @@ def inspect_each[T](
     errors = for_each(references, lambda reference: found.append(get(reference)))
     if is_pretty or template == "pretty":
         for item in found:
-            click.echo(printable("\n".join(pretty(item))))
+            click.echo("\n".join(map(one_line, pretty(item))))
     else:
         print_inspected(found, template)
     fail_if(errors)

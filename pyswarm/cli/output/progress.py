@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 
 import click
 
-from core.text import printable
+from core.text import one_line
 from pyswarm.cli.output.printing import print_once, print_text
 from pyswarm.client.progress.report import WAITING, WARNING, Line
 
@@ -56,7 +56,7 @@ class Bars:
 
 
 def _text(line: Line) -> str:
-    return printable(f"{line.label}: {line.text}" if line.label else line.text)
+    return one_line(f"{line.label}: {line.text}" if line.label else line.text)
 
 
 class Console:

@@ -7,12 +7,12 @@ from urllib.parse import quote_plus
 
 from core.gotemplate import BUILTINS, Functions, NoValue, Printed, TemplateError, Value, field, show
 from core.gotemplate import Template as GoTemplate
-from core.text import printable
+from core.text import escape_layout, one_line, printable
 from core.units import format_duration
 from pyswarm.client.formatting import go_time
 
-_TERMINAL_CONTROL = re.compile(r"[\x7f-\x9f\u2028\u2029]")
-"""Control characters that `json.dumps` does not escape, and two line separators that Go escapes."""
+_TERMINAL_CONTROL = re.compile(r"[\x7f-\x9f]")
+"""Control characters that `json.dumps` does not escape."""
 _HTML = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&#34;", "'": "&#39;"})
 
 __all__ = [
@@ -46,6 +46,13 @@ class Moment(Printed, str):
         return go_time(self)
 
 
+class _Cell(Printed, str):
+    """A text in a listing. It cannot start a row or a column, but its JSON is exact."""
+
+    def printed(self) -> str:
+        return one_line(self).replace("\t", "\\t")
+
+
 class NilMap(dict[str, Value]):
     """A map that the API sends as null. As in Go, it prints like an empty map, and its JSON is null."""
 
@@ -60,8 +67,9 @@ class Row(dict[str, Value]):
 def row_field(parent: str, value: Mapping[str, Value], name: str) -> Value:
     """Look up a template's field in a row. Raises TemplateError if the row does not have it."""
     if name == "Label" and isinstance(value, Row) and (labels := value.labels) is not None:
-        return lambda key: labels.get(key, "")
-    return field(parent, value, name)
+        return lambda key: _Cell(labels.get(key, ""))
+    found = field(parent, value, name)
+    return _Cell(found) if type(found) is str else found
 
 
 class Template(GoTemplate):
@@ -101,7 +109,7 @@ def dump_json(
 ) -> str:
     """Return JSON with non-ASCII letters unescaped and control characters escaped."""
     text = json.dumps(value, ensure_ascii=False, indent=indent, separators=separators, sort_keys=sort_keys)
-    return _TERMINAL_CONTROL.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
+    return escape_layout(_TERMINAL_CONTROL.sub(lambda match: f"\\u{ord(match[0]):04x}", text))
 
 
 def _join(items: Value, separator: str) -> str:

@@ -8,13 +8,14 @@ from typing import Any
 import click
 from click.shell_completion import CompletionItem
 
-from core.errors import InvalidArgument
+from core.errors import InvalidArgument, PyswarmError
 from pyswarm.cli.parsing.flag_sections import in_sections
 from pyswarm.cli.parsing.help_pages import command_name, write_epilog
 from pyswarm.cli.parsing.usage import TooManyArguments, UnknownCommand
 from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.client.inputs.fields import parse_bool
 lazy from pyswarm.cli.parsing.host import name_cluster
+lazy from pyswarm.cli.parsing.outcomes import with_outcome
 
 type FlagValue = Any
 """What click passes for a flag or an argument. Its type depends on the flag's declaration."""
@@ -57,7 +58,12 @@ class Command(click.Command):
     def invoke(self, ctx: click.Context) -> Any:
         if self.name in _NAMING_THE_CLUSTER:
             name_cluster(ctx)
-        return super().invoke(ctx)
+        try:
+            return super().invoke(ctx)
+        except (PyswarmError, click.ClickException) as error:
+            if message := with_outcome(error, ctx):
+                raise OperationFailed(message) from None
+            raise
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         flags = [param for param in self.get_params(ctx) if isinstance(param, click.Option)]

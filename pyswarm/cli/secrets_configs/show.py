@@ -100,7 +100,9 @@ def _pretty(noun: str, item: api.Secret) -> Iterator[str]:
     yield f"Created at:{second}{go_time(item['CreatedAt']).lower()}"
     yield f"Updated at:{second}{go_time(item['UpdatedAt']).lower()}"
     if noun == "config":
-        yield f"Data:\n{base64.b64decode(item['Spec'].get('Data', '')).decode(errors='replace')}"
+        yield "Data:"
+        data = base64.b64decode(item["Spec"].get("Data", "")).decode(errors="replace")
+        yield from data.replace("\r\n", "\n").split("\n")
 
 
 secret_ls = _list("secret", Listing(_HEADINGS, {}, _SECRETS))

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 import click
 
 from core.settings.stops import stop_text
-from pyswarm.cli.output.printing import aligned, print_text
+from pyswarm.cli.output.printing import aligned, print_lines, print_text
 from pyswarm.cli.output.template import dump_json
 from pyswarm.cli.parsing.commands import Group, command
 from pyswarm.cli.parsing.options import Choice
@@ -61,15 +61,13 @@ def print_explanation(found: api.Explanation, shown_as: str = "table", is_dry_ru
     if shown_as == "json":
         click.echo(dump_json(found, indent=4))
         return
-    for line in [found["Message"]] if is_dry_run else _summary(found):
-        print_text(line)
+    print_lines([found["Message"]] if is_dry_run else _summary(found))
     if stop := found.get("LastStop"):
         subject = "stopped" if "TaskID" in found else f"last stopped task, {stop['Task']}"
         print_text(f"{subject}: {stop_text(stop['Reason'])}")
     if found["Nodes"]:
         click.echo()
-        for line in aligned([("NODE", "TASKS", "VERDICT"), *_rows(found["Nodes"], is_dry_run)]):
-            print_text(line)
+        print_lines(aligned([("NODE", "TASKS", "VERDICT"), *_rows(found["Nodes"], is_dry_run)]))
 
 
 def _summary(found: api.Explanation) -> Iterator[str]:

@@ -5,7 +5,7 @@ from datetime import datetime
 
 import click
 
-from pyswarm.cli.output.printing import aligned, print_text
+from pyswarm.cli.output.printing import aligned, print_lines, print_text
 from pyswarm.cli.output.template import dump_json
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import parse_moment
@@ -34,8 +34,7 @@ def history(client: Client, service: str, since: str, shown_as: str) -> None:
     if not found["Events"]:
         print_text(f"Nothing happened to {service} in this time.")
         return
-    for line in aligned([("TIME", "EVENT", "DETAILS"), *map(_row, found["Events"])]):
-        print_text(line)
+    print_lines(aligned([("TIME", "EVENT", "DETAILS"), *map(_row, found["Events"])]))
 
 
 def _row(event: api.HistoryEntry) -> tuple[str, str, str]:

@@ -2,7 +2,7 @@
 
 import click
 
-from pyswarm.cli.output.printing import Listing, print_listing, print_text
+from pyswarm.cli.output.printing import Listing, print_lines, print_listing
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import quiet_option
@@ -32,9 +32,8 @@ def overview(client: Client, names: tuple[str, ...], template: str, quiet: bool)
     print_listing(LISTING, [_row(service, status) for service, status in found], template, quiet)
     if not LISTING.is_table(template, quiet):
         return
-    for service, status in found:
-        if "Cause" in status:
-            print_text(f"{service['Spec']['Name']}: {status['Cause']['Message']}", err=True)
+    causes = [(service["Spec"]["Name"], status["Cause"]) for service, status in found if "Cause" in status]
+    print_lines((f"{name}: {cause['Message']}" for name, cause in causes), err=True)
     # Visitors may get errors although all tasks run, as in maintenance.
     if without_cause := [service["ID"] for service, status in found if "Cause" not in status]:
         print_route_problems(read_routes(client, {"service": without_cause}))

@@ -7,7 +7,7 @@ import click
 
 from core.errors import PyswarmError
 from core.settings.socket_mounts import service_notes
-from pyswarm.cli.output.printing import print_text
+from pyswarm.cli.output.printing import print_lines, print_text
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import FlagValue, command
 from pyswarm.cli.stack.flags import (
@@ -93,8 +93,7 @@ def _print_plan(client: Client, stack: str, given: Mapping[str, FlagValue]) -> b
         desired = chosen_part(client, desired, options.services, console)
         desired = with_promoted_images(client, desired, options, console)
         lines = plan_stack(client, desired, options, console, given["show_values"])
-    for line in lines or ["No changes."]:
-        print_text(line)
+    print_lines(lines or ["No changes."])
     # Scripts compare standard output with `No changes.`
     print_plan(client, with_placeholder_ids(desired.services), err=not lines)
     for note in desired.notes:

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from pyswarm.cli.output.printing import print_text, print_warnings
+from pyswarm.cli.output.printing import print_lines, print_warnings
 from pyswarm.cli.volume.calls import find_volume, print_problems
 from pyswarm.client.connection import Client
 from pyswarm.client.errors import unless_not_found
@@ -20,7 +20,7 @@ def print_plan(client: Client, specs: Iterable[api.ServiceSpec], err: bool = Fal
     """Print where the volumes of services with these specs are or would be, and the warnings."""
     responses = [client.ask(read) for read in placement_reads(specs)]
     if lines := dict.fromkeys(line for response in responses for line in response.get("Plan") or ()):
-        print_text("\n  ".join(["\nVolumes:", *lines]), err)
+        print_lines(["", "Volumes:", *(f"  {line}" for line in lines)], err)
     print_warnings(warning for response in responses for warning in response.get("Warnings") or ())
 
 

@@ -112,7 +112,7 @@ def _wait_for_tasks(client: Client, stack: str, reporter: Reporter) -> None:
     Stop waiting if all remaining tasks are on nodes that are down, and report these nodes. Their containers cannot be
     checked.
     """
-    advice = "The stack is removed. Its last containers may still be stopping."
+    advice = "The stack is removed. Its last containers may still be stopping: see `pyswarm node ps NODE`."
     while tasks := across_restarts(lambda: _tasks_of(client, stack), advice, reporter.warn):
         left = left_on_lost_nodes(tasks, across_restarts(lambda: client.get("/nodes"), advice, reporter.warn))
         for host, number in left.items():

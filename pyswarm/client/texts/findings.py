@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 
+from core.text import one_line
 from core.words import pluralize, shortened
 from pyswarm.common import api
 
@@ -43,7 +44,8 @@ def attention(problems: Sequence[api.Finding]) -> str:
 
 def lines_of(finding: api.Finding) -> list[str]:
     """Return the finding's message, and then indented lines with its details and its remedy."""
-    return [finding["Message"], *indented([*finding.get("Details", ()), *filter(None, [finding.get("Remedy")])])]
+    rest = indented([*finding.get("Details", ()), *filter(None, [finding.get("Remedy")])])
+    return [one_line(line) for line in (finding["Message"], *rest)]
 
 
 def labelled(findings: Iterable[api.Finding]) -> Iterator[str]:

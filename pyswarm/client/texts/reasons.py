@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterator, Sequence
 from itertools import zip_longest
 from typing import NamedTuple
 
+from core.text import one_line
 from pyswarm.client.texts.findings import indented, lines_of
 from pyswarm.common import api
 
@@ -26,7 +27,7 @@ def reasons(findings: Sequence[api.Finding], explanation: api.Explanation | None
     for finding in findings:
         own = lines_of(finding)
         if finding["Kind"] == "placement":
-            own += indented(reason.text for reason in objections(explanation))
+            own += indented(one_line(reason.text) for reason in objections(explanation))
         lines += indented(own) if lines else own
     return lines
 

@@ -22,6 +22,7 @@ from pyswarm.daemon.http.request import (
     Scope,
 )
 from pyswarm.daemon.http.response import JsonCache
+from pyswarm.daemon.http.writes import after_writes
 from pyswarm.daemon.node_api import NodeApi
 from pyswarm.daemon.remote.commands import COMMANDS, Commands
 from pyswarm.daemon.versions import GREETING, advertised, check
@@ -130,7 +131,7 @@ async def show_errors(request: web.Request, handler: Handler) -> web.StreamRespo
     except UnsupportedCall as error:
         return json_response({"message": str(error)}, 400)
     except (ApiError, PyswarmError) as error:
-        refusal = error if isinstance(error, ApiError) else api_error(error)
+        refusal = after_writes(request, error if isinstance(error, ApiError) else api_error(error))
         response = json_response({"message": refusal.message}, refusal.status)
         response.headers.update(refusal.headers)
         return response

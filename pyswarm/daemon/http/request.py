@@ -5,7 +5,7 @@ import re
 import secrets
 import zlib
 from collections.abc import Collection
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol, cast
 
 from aiohttp import web
 
@@ -18,6 +18,7 @@ from pyswarm.common.headers import REQUEST_KEY_HEADER
 from pyswarm.common.http import parse_json
 from pyswarm.daemon.http.errors import ApiError
 from pyswarm.daemon.http.response import JsonCache
+from pyswarm.daemon.http.writes import NotingWrites
 from pyswarm.daemon.node_api import NodeApi
 from pyswarm.daemon.wire.fields import UINT64_MAX
 from worker.engine_calls.local_engine import LocalEngine
@@ -76,7 +77,7 @@ def engine_of(request: web.Request) -> LocalEngine:
 
 def control(request: web.Request) -> ControlApi:
     """Return the control API of the cluster. Raises NotManager if this node is not a manager."""
-    return node_of(request).control()
+    return cast("ControlApi", NotingWrites(node_of(request).control(), request))
 
 
 def new_request_id() -> bytes:

@@ -72,7 +72,7 @@ def link_of(view: View) -> Link:
     """Return the gateway's link, without a secret. Raises NotFound and FailedPrecondition."""
     spec = _enabled(view).spec
     if not (root := _root_of(view)):
-        raise FailedPrecondition("the cluster has not issued its root certificate yet: try again")
+        raise FailedPrecondition("the gateway is enabled, but has no certificate yet: see `pyswarm cert ls`")
     addresses = sorted(node.status.addr for node in view.nodes() if node.role is Role.MANAGER and node.status.addr)
     return Link(spec.host, spec.port, digest_of(root), tuple(addresses))
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from core.model import Service, ServiceSpec
 from core.model.routes import Route
 from core.settings.labels import STACK
-from core.settings.routes import is_wildcard, tls_of, wildcard_of
+from core.settings.routes import OFF, is_wildcard, tls_of, wildcard_of
 from core.settings.service import settings_of
 from manager.rules.teams import gateway_of
 from manager.state.store import View
@@ -86,9 +86,10 @@ def _contradiction(host: str, route: Route, service: str, other_route: Route) ->
     if route.host != other_route.host:
         use = "serves it" if host == other_route.host else "redirects it"
         return f"the host name {host} cannot lead to {route.host}, because {where} {use}: remove it from one route"
-    if tls_of(route, host) != tls_of(other_route, host):
+    is_plain_path = host == route.host and OFF in (route.tls, other_route.tls)  # it needs no certificate
+    if tls_of(route, host) != tls_of(other_route, host) and not is_plain_path:
         return (
-            f"the route {route.key} has tls {route.tls}, but {where} has tls {other_route.tls}: give all routes of a "
-            "host name the same tls. `pyswarm stack deploy` changes several services together"
+            f"the route {route.key} has tls {route.tls}, but {where} has tls {other_route.tls}: {host} can have only "
+            "one certificate. Give both routes the same tls, in one deployment if both must change"
         )
     return ""

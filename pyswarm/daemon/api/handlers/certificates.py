@@ -59,7 +59,8 @@ async def _reference(request: web.Request) -> str:
     if view.named(Certificate, ref) is not None:
         return ref
     routes = (route for service in view.find(Service, "host", ref) for route in settings_of(service.spec).routes)
-    return next((name_for(ref, route.tls) for route in routes if ref in route.hosts), "") or ref
+    names = (name_for(ref, route.tls) for route in routes if ref in route.hosts)
+    return next(filter(None, names), ref)
 
 
 def _users(view: View) -> dict[str, list[str]]:

@@ -73,13 +73,15 @@ async def test_services_of_one_stack_share_hosts(world: ControlWorld) -> None:
     await world.create("first", labels=labels("one", replace(SHOP, redirects=("b.test",)), WILDCARD))
     second = replace(SHOP, path="/api", tls="internal", redirects=("b.test",))
     await world.create("second", labels=labels("one", second, replace(API, tls="off")))
+    await world.create("devices", labels=labels("one", replace(SHOP, path="/firmware", tls="off")))
 
 
 @pytest.mark.parametrize(
     ("wanted", "error"),
     [
         (replace(SHOP, port=81), "service first already has the route shop.test/"),
-        (replace(SHOP, path="/api", tls="off"), "has tls off, but the route shop.test/ of service first has tls auto"),
+        (replace(SHOP, path="/api", tls="secret:own"), "but the route shop.test/ of service first has tls auto"),
+        (replace(SHOP, path="/api", tls="off", redirects=("www.shop.test",)), "www.shop.test can have only one"),
         (Route("www.shop.test", port=80), "the route shop.test/ of service first redirects it"),
         (Route("b.test", port=80, redirects=("www.shop.test",)), "of service first redirects it"),
         (Route("b.test", port=80, redirects=("shop.test",)), "of service first serves it"),

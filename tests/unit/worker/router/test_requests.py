@@ -111,6 +111,14 @@ async def test_allow_list_has_exact_bounds_for_both_families(node: RouterNode, h
     assert [await status(client) for client in inside + outside] == [200] * len(inside) + [403] * len(outside)
 
 
+async def test_one_path_of_a_host_with_https_is_served_over_plain_http(node: RouterNode, haproxy: HAProxy):
+    web = service("web", [Route("a.test"), plain("a.test", path="/firmware")], await node.backend("web"))
+    await node.apply(web, certificates=[certificate("a.test")])
+    expected = {"http://a.test/firmware/1": 200, "https://a.test/firmware/1": 200, "http://a.test/": 308}
+    expected |= {"http://a.test/firmwares": 308, "https://a.test/": 200}
+    assert {url: (await haproxy.curl(url)).status for url in expected} == expected
+
+
 async def test_redirects_keep_path_and_query_and_use_the_public_port(node: RouterNode, haproxy: HAProxy):
     routes = [Route("a.test", redirects=("www.a.test",)), Route("*.c.test"), plain("b.test", redirects=("www.b.test",))]
     web = service("web", routes, await node.backend("web"))

@@ -84,7 +84,7 @@ class Branch:
 
     def _take_from_branch(self, can_take: CanTake) -> NodeInfo | None:
         while self.branches:
-            value, branch = min(self.branches.items(), key=lambda item: item[1].tasks)
+            value, branch = min(self.branches.items(), key=_order_of_branch)
             found = branch.take(can_take)
             if found is not None:
                 return found
@@ -98,6 +98,12 @@ class Branch:
                 heappush(self.nodes, (tasks + 1, load + 1, number, node))
                 return node
         return None
+
+
+def _order_of_branch(item: tuple[str, Branch]) -> tuple[int, bool]:
+    """Return a sort key. Among equals, the nodes without the label come last: they may be in any of the groups."""
+    value, branch = item
+    return branch.tasks, not value
 
 
 def labels_of(placement: Placement | None) -> tuple[str, ...]:

@@ -19,6 +19,16 @@ def test_SCH_05_nodes_without_the_label_form_a_group():
     assert sorted(stage.where("a").values()) == [1, 1, 2, 2, 2, 4]
 
 
+def test_SCH_05_each_value_gets_a_task_before_the_nodes_without_the_label():
+    stage = Scheduling()
+    put_nodes(stage, 1)
+    put_nodes(stage, 1, az="az1")
+    put_nodes(stage, 1, az="az2")
+    stage.waiting("a", 2, preferences=[ZONE])
+    stage.run()
+    assert by_label(stage, "a", "az") == {("az1",): 1, ("az2",): 1}
+
+
 def test_SCH_05_existing_tasks_count_for_the_balance():
     stage = Scheduling()
     put_nodes(stage, 3, az="az1")

@@ -6,9 +6,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from core.docker.images import is_cluster_image
-from core.model import PortConfig, Protocol, PublishMode, Task, TaskState
+from core.model import HealthCheck, PortConfig, Protocol, PublishMode, Task, TaskState
 from core.settings.ready import accepts_clients, ingress_address, plain_address
-from core.units import format_rate, format_size
+from core.settings.service import settings_of
+from core.units import format_duration, format_rate, format_size
 from core.words import pluralize, shortened
 from manager.finding import START_TIME, Code, Finding, Severity
 from proto.streams_pb2 import ContainerFacts, ImageProgress, ListeningSocket
@@ -26,6 +27,10 @@ _COMPLAINT = re.compile(
 )
 """The words of programs that mark their errors in no other way."""
 _CHECK_THE_CHECK = "correct the check or the program; a slow start must fit into start_period (--health-start-period)"
+_CHECK_SOONER = (
+    "to check sooner after a start, set start_interval and start_period (--health-start-interval 1s "
+    "--health-start-period 1m)"
+)
 ON_ALL_ADDRESSES = (
     "let the program listen on 0.0.0.0; if it listens on $HOSTNAME, as Next.js does, set the environment variable "
     "HOSTNAME=0.0.0.0"
@@ -104,9 +109,23 @@ def _why_starting(finding: Finding, task: Task, facts: ContainerFacts) -> Findin
     has_failed = facts.last_check.exit_code != 0
     if facts.HasField("last_check") and not has_failed:
         return replace(finding, message=f"{finding.message}: its health check has passed")
-    reason = "its health check fails" if has_failed else "it waits for its first health check"
-    remedy = f"this is normal while the program starts. If it lasts, {_CHECK_THE_CHECK}" if has_failed else ""
+    if has_failed:
+        reason = "its health check fails"
+        remedy = f"this is normal while the program starts. If it lasts, {_CHECK_THE_CHECK}"
+    else:
+        reason, remedy = _first_check(task)
     return replace(finding, message=f"{finding.message}: {reason}", remedy=remedy, details=_last_check(task, facts))
+
+
+def _first_check(task: Task) -> tuple[str, str]:
+    """Return the reason and the remedy for a task whose health check has not run yet."""
+    reason = "it waits for its first health check"
+    check = task.spec.container.health_check or HealthCheck()
+    has_early_checks = (check.start_interval and check.start_period) or settings_of(task.spec).ready.start_period
+    if has_early_checks:
+        return reason, ""
+    interval = f"the interval of {format_duration(check.interval)}" if check.interval else "the check's interval"
+    return f"{reason}, which runs after {interval}", _CHECK_SOONER
 
 
 def _health_of_running(task: Task, facts: ContainerFacts) -> Iterator[Finding]:

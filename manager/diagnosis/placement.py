@@ -4,6 +4,8 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from core.model import Node, NodeState, Service, ServiceMode, Task, TaskState
+from core.settings.labels import STACK
+from core.settings.releases import ORDER_KEY
 from core.words import pluralize, shortened
 from manager.finding import Code, Finding, Severity, severity_of_wait
 from manager.orchestrator.ordered import waits_for_slot
@@ -200,9 +202,12 @@ def blocking_task(view: View, waiting: Iterable[Task]) -> str:
         return ""
     if any(not is_wanted(other) and may_still_run(view, other) for other in view.tasks_of_service(task.service_id)):
         return ""  # a task that is stopping may make room
+    remedy = f"run `pyswarm service update --update-order stop-first {task.service_name}`"
+    if (service := view.service(task.service_id)) and STACK in service.spec.labels:
+        remedy = f"deploy it with `{ORDER_KEY}: stop-first`"
     return (
         f"the old task {old.name} has to stop before the new one can start on {host_of(view, old)}: "
-        f"to stop the old task first, run `pyswarm service update --update-order stop-first {task.service_name}`"
+        f"to stop the old task first, {remedy}"
     )
 
 

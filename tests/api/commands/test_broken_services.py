@@ -130,6 +130,11 @@ BROKEN = {
         "exit code 7",
         "| connection refused",
     ),
+    "health check has a long interval": case(
+        created("--health-cmd", "true", "--health-interval", "20m", limit=TaskState.STARTING, health_test=CHECK),
+        "first health check, which runs after the interval of 20m",
+        "--health-start-interval",
+    ),
     "health check has just passed": case(
         created(limit=TaskState.STARTING, health_test=CHECK, last_check=HealthResult()), "its health check has passed"
     ),

@@ -308,6 +308,20 @@ def advance(tx: Transaction, transfer: VolumeTransfer, now: int) -> None:
         if own.step is TransferStep.COPYING and not own.is_move:
             own = _with_result(own, progress_of(tx, volume))
         tx.update(replace(arrived, transfer=replace(own, step=step, step_at=now)))
+    if transfer.step is TransferStep.COPYING:
+        for volume in members_of(tx, transfer):
+            _count_as_check(tx, volume.transfer or transfer, now)
+
+
+def _count_as_check(tx: Transaction, restore: VolumeTransfer, now: int) -> None:
+    """Let a backup count that has failed its check, if another node than its home has now restored it."""
+    source = backed_up_volume(tx, restore)
+    if source is None or not source.backup_check.failures or restore.to_node == source.backup_check.home_id:
+        return
+    newest = source.newest_snapshot
+    if restore.restored_id == newest.id:
+        check = replace(source.backup_check, finished_at=now, failures=0, error="", read_at=newest.at)
+        tx.update(replace(source, backup_check=check))
 
 
 def _may_stop_tasks(tx: Transaction, transfer: VolumeTransfer, volumes: Sequence[Volume], now: int) -> bool:

@@ -86,6 +86,17 @@ def test_advice_on_a_lost_home_says_where_the_backup_lies_instead_of_advising_th
     assert cluster.volume().transfer.error.startswith(f"there is no repository. The backup {ON_A}")
 
 
+@pytest.mark.parametrize(("node", "expected"), [("b", BackupState.READABLE), ("a", BackupState.UNREADABLE)])
+def test_restore_on_another_node_makes_the_backup_count(cluster, node, expected):
+    back_up(cluster)
+    for _ in "bc":
+        cluster.respond(Job.CHECK_BACKUP, **MISSING)
+    newest = cluster.volume().newest_snapshot
+    cluster.command(VolumeAction.RESTORE, new_name="trial", node=node)
+    cluster.respond(Job.RESTORE, is_done=True, data_at=newest.at, snapshots=(newest,))
+    assert state(cluster) is expected
+
+
 def test_node_that_has_read_a_backup_checks_the_next_one_and_restores_it(cluster):
     back_up(cluster)
     cluster.respond(Job.CHECK_BACKUP, **MISSING)

@@ -121,7 +121,10 @@ def test_task_waits_for_the_node_with_its_data_until_the_volume_is_forgotten(has
 
 def test_drain_stops_the_task_until_its_node_is_active():
     site, first = with_upload()
-    site.change_node(first.node_id, spec=NodeSpec(availability=Availability.DRAIN))
+    drained = replace(site.node(first.node_id), spec=NodeSpec(availability=Availability.DRAIN))
+    (warning,) = hazards_of(site.store, Proposal(updated_node=drained))
+    assert f"stays on host-{first.node_id}, so the tasks of" in warning.message
+    site.change_node(first.node_id, spec=drained.spec)
     site.run(60)
     assert running_nodes(site) == []
     site.change_node(first.node_id, spec=NodeSpec())

@@ -42,6 +42,7 @@ _RULES: tuple[Callable[[View, Proposal], Iterable[Hazard]], ...] = (
     services.excluded_homes,
     services.removals,
     services.restarts,
+    services.ports_in_mode_host,
     unnamed.deleted,
     unnamed.hidden,
     unnamed.more_replicas,

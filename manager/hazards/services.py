@@ -3,17 +3,18 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from core.model import Node, Service, ServiceMode, Task, TaskState
+from core.model import Node, PublishMode, Service, ServiceMode, Task, TaskState
 from core.settings.hazards import HazardCode
 from core.settings.paths import SHARED
 from core.settings.routes import is_router
 from core.settings.stops import StopReason
 from core.settings.volumes import PLACEMENT, Policy
-from core.words import shortened
+from core.words import pluralize, shortened
 from manager.hazards.proposal import Hazard, Proposal, for_services, listed, service_changes, services_named
 from manager.rules.bindings import has_order_start_first, size_of, users_of
 from manager.rules.conditions import RUNS, condition_of
 from manager.rules.data import DataMount, data_mounts, node_with_cache, unbound_data, written_data
+from manager.rules.handover import common_ports
 from manager.rules.nodes import hostname_of
 from manager.rules.sidecars import is_sidecar, main_of, members_of
 from manager.rules.tasks import may_have, replaces_tasks, satisfies
@@ -127,6 +128,22 @@ def restarts(view: View, proposal: Proposal) -> Iterator[Hazard]:
         if mounts:
             message = f"{service.spec.name} is down while it restarts, because it has only one task on {mounts[0]}"
             yield Hazard(HazardCode.RESTARTED, message, service=restarted.spec.name)
+
+
+def ports_in_mode_host(view: View, proposal: Proposal) -> Iterator[Hazard]:
+    """Announce the ports that change from mode ingress to mode host."""
+    for old, new in service_changes(view, proposal):
+        if old is None or not running_tasks(view, old):
+            continue
+        name = new.spec.name
+        in_mesh = [port for port in old.endpoint.ports if port.publish_mode is PublishMode.INGRESS]
+        leaving = [port for port, same in common_ports(in_mesh, new.spec) if same.publish_mode is PublishMode.HOST]
+        if numbers := {str(port.published_port) for port in leaving}:
+            message = (
+                f"{name} closes {pluralize(len(numbers), 'port')} {listed(numbers)} on all nodes at once. In mode "
+                "host, a node responds again only when it runs a new task"
+            )
+            yield Hazard(HazardCode.STOPPED, message, service=name)
 
 
 def _is_shared(view: View, mount: DataMount) -> bool:

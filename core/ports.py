@@ -10,6 +10,8 @@ RELAY_PORT = 7947
 """The port of every node for connections between relays, which forward the traffic of published ports."""
 DATA_PATH_PORT = 4789
 """The UDP port of every node for the packets of overlay networks."""
+AUTOMATIC_PORTS = range(30_000, 32_768)
+"""The leader chooses one of these for a published port without a number."""
 IMAGE_PORTS = range(947, 957)
 """The engine pulls the cluster's images from the first free one of these, on loopback. Only root can listen there."""
 PUSH_PORTS = range(27947, 27957)

@@ -9,21 +9,22 @@ import os
 import signal
 import socket
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
 from core.clock import SECOND
 from core.errors import DeadlineExceeded, InvalidArgument, PyswarmError, Unavailable
-from core.faults import keep_all_running
+from core.faults import Part, keep_all_running
 from core.logs import logger
-from core.model import IngressAck, IngressNetwork, IngressState, PortError, Protocol, PublishedPort
+from core.model import Binding, IngressAck, IngressNetwork, IngressState, PortError, Protocol, PublishedPort, Task
 from identity.credentials import Credentials
 from ingress import control, health, process, saved_state
 from ingress.channel import Channel
 from ingress.control import Message, Settings
 from ingress.dns_sync import RelayDNS
+from ingress.foreign_ports import ForeignPorts
 from ingress.handover import listening_sockets
 from ingress.kernel.ages import Ages, seconds_to_next_start
 from ingress.kernel.ports import KernelPorts
@@ -51,7 +52,10 @@ REPLACE_DRAIN = 60 * SECOND
 """Time after which a replaced relay closes its remaining connections."""
 LONGEST_PATH = 107
 """The maximum length of a Unix socket's path in bytes."""
+CHECK_PERIOD = 20.0
+"""Seconds between two checks of the ports on which other programs listen."""
 _STATE_SUFFIX = ".state"
+_FOREIGN_SUFFIX = ".foreign"
 
 log = logger("ingress")
 
@@ -70,11 +74,12 @@ class RelayPorts:
         settings: Settings | None = None,
         on_ports: Callable[[IngressAck], None] | None = None,
         on_routers: Callable[[tuple[str, ...]], None] = lambda peers: None,
+        tasks: Callable[[], Iterable[Task]] = tuple,
     ) -> None:
         """`path` is the relay's control socket.
 
         `on_ports` is called when `unserved` changes without a call of `apply`. `on_routers` gets the result of
-        `health.peer_routers`.
+        `health.peer_routers`. `tasks` returns the node's tasks.
         """
         self._path = path
         self._credentials = credentials
@@ -83,6 +88,10 @@ class RelayPorts:
         self._on_routers = on_routers
         self._unbound: tuple[PortError, ...] = ()
         """The published ports that the relay cannot reserve."""
+        self.foreign = ForeignPorts(path.with_suffix(_FOREIGN_SUFFIX), tasks)
+        self._kept: tuple[PortError, ...] = ()
+        """The published ports that stay free for other programs. Neither the relay nor the kernel gets them."""
+        self._is_check_due = asyncio.Event()
         self._taken_over: tuple[PublishedPort, ...] = ()
         """The ports with `takes_over` that the kernel's rules contain."""
         self._kernel_forwards = False
@@ -112,7 +121,8 @@ class RelayPorts:
     @property
     def unserved(self) -> tuple[PortError, ...]:
         """The published ports that this node cannot serve, or is still taking over."""
-        errors = with_takeovers(self._unbound, self._taken_over)
+        unbound = [self.foreign.with_owner(error) for error in self._unbound]
+        errors = (*with_takeovers(unbound, self._taken_over), *self._kept)
         return errors if self._kernel_forwards else (*errors, *unserved_without_kernel(self._state))
 
     async def start(self) -> None:
@@ -128,27 +138,65 @@ class RelayPorts:
                 f"the path {self._path} is too long: a socket's path has at most {LONGEST_PATH} bytes. Choose a "
                 "shorter folder with --state-dir"
             )
+        await self.foreign.check_all(())
         with suppress(_Outdated):
             await self._connect()
         save = partial(saved_state.keep_saved, self._state_file, lambda: self._state, self._state_changed)
-        parts = keep_all_running({"the watch of the relay": self._supervise, "the saving of the ports": save})
-        self._supervisor = asyncio.create_task(parts)
+        parts: dict[str, Part] = {
+            "the watch of the relay": self._supervise,
+            "the saving of the ports": save,
+            "the check of other programs' ports": self._watch_foreign_ports,
+        }
+        self._supervisor = asyncio.create_task(keep_all_running(parts))
 
     async def apply(self, state: IngressState) -> IngressAck:
         """Serve the published ports in `state`. Wait while no relay runs.
 
         Raises Unavailable if the relay ends, and DeadlineExceeded if it does not answer in time.
         """
+        await self.foreign.follow(state.ports)
         self._state = state
         self._state_changed.set()
         self._update_plan()
         self._planned.set()
+        return await self._serve()
+
+    def hand_over(self, numbers: Collection[int]) -> None:
+        """Take the ports with these numbers as soon as they are free, although other programs have used them."""
+        if numbers != self.foreign.handed_over:
+            self.foreign.handed_over = numbers
+            self._is_check_due.set()
+
+    async def _serve(self) -> IngressAck:
+        """Give the wanted plan to the relay, and then its ports to the kernel."""
         await self._connected.wait()
         async with self._lock:
-            await self.kernel.protect(self._state.ports)
+            await self.kernel.protect(self._own_ports())
             version = await self._send_plan()
         await self._forward()
         return IngressAck(version, self.unserved)
+
+    async def _watch_foreign_ports(self) -> None:
+        while True:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(CHECK_PERIOD):
+                    await self._is_check_due.wait()
+            self._is_check_due.clear()
+            before = self.unserved
+            await self.foreign.check_all({error.binding for error in self._unbound})
+            if self._wanted is not None and self.foreign.errors(self._state.ports) != self._kept:
+                self._update_plan()
+                with suppress(Unavailable, DeadlineExceeded):  # a new relay gets the plan when it starts
+                    await self._serve()
+            if self.unserved != before:
+                self._report()
+
+    def _own_ports(self) -> tuple[PublishedPort, ...]:
+        kept = self._kept_bindings()
+        return tuple(port for port in self._state.ports if port.binding not in kept)
+
+    def _kept_bindings(self) -> set[Binding]:
+        return {error.binding for error in self._kept}
 
     async def use_network(self, network: IngressNetwork | None) -> str:
         """Let the kernel forward connections over `network`. None ends the forwarding.
@@ -161,6 +209,7 @@ class RelayPorts:
             if self._saved is None or network is None:
                 return ""
             self._state = self._saved
+            self._update_kept()
             self._planned.set()
         await self._forward()
         if (self._unusable, self._distant) != before or self._wanted is None:
@@ -178,10 +227,17 @@ class RelayPorts:
     def _distant(self) -> frozenset[str]:
         return self._network.distant if self._network is not None else frozenset()
 
+    def _update_kept(self) -> None:
+        before, self._kept = self._kept, self.foreign.errors(self._state.ports)
+        _log_new_errors(before, self._kept)
+
     def _update_plan(self) -> None:
+        self._update_kept()
         usable = avoiding(self._state, self._unusable)
         found = plan(avoiding(usable, self._distant), self._credentials.identity.node_id)
-        self._wanted = found._replace(drained=health.drained_ports(self._state))
+        kept = self._kept_bindings()  # other nodes still reach this node's tasks on these ports
+        listeners = {binding: routes for binding, routes in found.listeners.items() if binding not in kept}
+        self._wanted = found._replace(listeners=listeners, drained=health.drained_ports(self._state))
 
     async def _forward(self) -> None:
         """Let the kernel forward the ports that the relay has reserved, and those that are taken over."""
@@ -189,7 +245,7 @@ class RelayPorts:
             self._timer.cancel()
         loop = asyncio.get_running_loop()
         ages = self._ages.update(self._state, loop.time())
-        taken_over = tuple(port for port in self._state.ports if port.takes_over)
+        taken_over = tuple(port for port in self._own_ports() if port.takes_over)
         node_id = self._credentials.identity.node_id
         self._on_routers(health.peer_routers(self._state, self._network, node_id))
         if self._network is None:
@@ -200,7 +256,7 @@ class RelayPorts:
         if (delay := seconds_to_next_start(ages)) is not None:
             self._timer = loop.call_later(delay, self._forward_soon)
         unbound = {error.binding for error in self._unbound} - {port.binding for port in taken_over}
-        left_out = unbound | health.drained_ports(self._state)
+        left_out = unbound | self._kept_bindings() | health.drained_ports(self._state)
         found = targets(avoiding(self._state, self._unusable), self._network, ages, node_id)
         starting = {self._network.tasks.get(task, "") for task, age in ages.items() if age < START_TIME} - {""}
         await self.kernel.apply(
@@ -211,7 +267,11 @@ class RelayPorts:
 
     def _set_forwarding(self, works: bool) -> None:
         before, self._kernel_forwards = self._kernel_forwards, works
-        if works != before and self._on_ports is not None and unserved_without_kernel(self._state):
+        if works != before and unserved_without_kernel(self._state):
+            self._report()
+
+    def _report(self) -> None:
+        if self._on_ports is not None:
             # The relay may not have the newest state yet.
             version = self._applied.version if self._applied is not None else 0
             self._on_ports(IngressAck(version, self.unserved))
@@ -361,9 +421,9 @@ class RelayPorts:
             PortError(port, str(text), Protocol(number), str(host_ip))
             for (number, port, host_ip), text in message.get("errors", ())
         )
-        for error in errors:
-            if error not in self._unbound:
-                log.warning("a published port is not served on this node", reason=error.message)
+        _log_new_errors(self._unbound, errors)
+        if not set(errors).issubset(self._unbound):
+            self._is_check_due.set()
         self._unbound = errors
 
     def _disconnect(self) -> None:
@@ -375,7 +435,8 @@ class RelayPorts:
 
 async def end_relay(path: Path) -> None:
     """End the relay whose control socket is `path`, if one runs, and delete its saved state."""
-    path.with_suffix(_STATE_SUFFIX).unlink(missing_ok=True)
+    for suffix in (_STATE_SUFFIX, _FOREIGN_SUFFIX):
+        path.with_suffix(suffix).unlink(missing_ok=True)
     try:
         channel = await Channel.connect(path, _log_event)
     except OSError:
@@ -397,6 +458,12 @@ async def _stop_relay(channel: Channel, drain: int) -> None:
     finally:
         channel.close()
     await process.end(pid, signal.SIGKILL, STOP_LIMIT)
+
+
+def _log_new_errors(before: Collection[PortError], errors: Iterable[PortError]) -> None:
+    for error in errors:
+        if error not in before:
+            log.warning("a published port is not served on this node", reason=error.message)
 
 
 def _log_event(event: Message) -> None:

@@ -25,7 +25,7 @@ from core.model import (
     TaskStatus,
 )
 from core.model.router_messages import RouterProxy
-from core.model.status import LINK_FAULTS
+from core.model.status import LINK_FAULTS, HostUse
 from core.timing import AgentTiming, Timeouts
 from proto import dispatcher_pb2 as pb
 from proto.streams_pb2 import StreamInvitation
@@ -69,9 +69,10 @@ class Agent:
     """`addr` is the node's address. If it is empty, managers use the source address of the node's connection.
 
     `data_path_addr` is the node's address for VXLAN packets, or empty if there is no separate address.
-    `errors` returns NodeDescription.daemon_errors, `reports` further NodeDescription.reports, and `shortages` and
-    `overloads` measure the fields with these names. `on_info` is called on the event loop, and `on_clone` once
-    `is_clone` is true. `first_standby_check` multiplies the time until the first standby sessions are opened.
+    `errors` returns NodeDescription.daemon_errors, `reports` further NodeDescription.reports, and `shortages`,
+    `overloads` and `host_use` measure the fields with these names. `on_info` is called on the event loop, and
+    `on_clone` once `is_clone` is true. `first_standby_check` multiplies the time until the first standby sessions
+    are opened.
     """
 
     def __init__(
@@ -100,6 +101,7 @@ class Agent:
         reports: Callable[[], tuple[NodeReport, ...]] = tuple,
         shortages: Callable[[], tuple[str, ...]] = tuple,
         overloads: MeasureOverloads | None = None,
+        host_use: Callable[[], HostUse] = HostUse,
         version: str = "",
         machine_id: str = "",
         timeout_factor: int = 1,
@@ -128,7 +130,9 @@ class Agent:
         self._heartbeat: Callable[[], pb.Heartbeat] = clocks.heartbeat if clocks is not None else pb.Heartbeat
         self._version = version
         self._machine_id = machine_id
-        self._node = NodeWatch(executor, own_networks, volumes, self.reconnect, errors, reports, shortages, overloads)
+        self._node = NodeWatch(
+            executor, own_networks, volumes, self.reconnect, errors, reports, shortages, overloads, host_use
+        )
         self._worker = Worker(executor, database, self._reporter, clock, self._node.measure_shortage)
         self.hangs = HangWatch(self.reconnect)
         self._pools = PoolWatch(self._worker.tasks, lambda: own_networks.known)

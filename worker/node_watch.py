@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from core.faults import describe
 from core.logs import logger
-from core.model import NodeDescription, NodeReport, Overload
+from core.model import HostUse, NodeDescription, NodeReport, Overload
 from worker.executor import Executor
 from worker.network import Networks
 from worker.notices import recent_repairs
@@ -40,6 +40,7 @@ class NodeWatch:
         reports: Callable[[], tuple[NodeReport, ...]] = tuple,
         shortages: Callable[[], tuple[str, ...]] = tuple,
         overloads: MeasureOverloads | None = None,
+        host_use: Callable[[], HostUse] = HostUse,
     ) -> None:
         self.description = NodeDescription()
         self._executor = executor
@@ -50,6 +51,7 @@ class NodeWatch:
         self._reports = reports
         self._shortages = shortages
         self._overloads = overloads
+        self._host_use = host_use
         self._down_since: float | None = None
         self._wake = asyncio.Event()
         executor.on_change(self.check_now)
@@ -113,6 +115,7 @@ class NodeWatch:
             far_nodes=frozendict(self._networks.far_nodes),
             host_subnets=self._networks.host_subnets,
             host_routes=(*self._networks.host_routes, *found.host_routes),
+            host_use=self._host_use(),
             volume_features=self._volumes.features if self._volumes is not None else (),
         )
 

@@ -1,5 +1,10 @@
-"""The service label with which `pyswarm migrate` moves published ports between Docker Swarm and pyswarm."""
+"""The labels that move published ports from other programs to pyswarm.
 
+`pyswarm migrate` sets a service's LABEL for the ports of Docker Swarm. Users set a node's TAKE_PORT for all others.
+"""
+
+import re
+from collections.abc import Mapping
 from enum import StrEnum
 
 LABEL = "pyswarm.port-handover"
@@ -13,9 +18,22 @@ TAKEN_OVER = "the ports are being taken over from Docker Swarm"
 STILL_BOUND = f"{TAKEN_OVER}, and are still in use"
 """The report of a node whose relay cannot bind all these ports yet."""
 
+TAKE_PORT = "pyswarm.take-port"
+"""With `.NUMBER`: the node takes this published port as soon as it is free, although another program has used it."""
+_TAKEN_PORT = re.compile(re.escape(TAKE_PORT) + r"\.([0-9]{1,5})")
+
 
 class Takeover(StrEnum):
     """Nodes send these values, so they never change."""
 
     DONE = "done"
     STILL_BOUND = "still-bound"
+
+
+def handed_over(node_labels: Mapping[str, str]) -> frozenset[int]:
+    """Return the port numbers in a node's labels TAKE_PORT."""
+    return frozenset(int(found[1]) for key in node_labels if (found := _TAKEN_PORT.fullmatch(key)))
+
+
+def take_port_command(port: int, node: str) -> str:
+    return f"pyswarm node update --take-port {port} {node}"

@@ -209,7 +209,7 @@ class Allocator:
             self._tasks.extend(task_id for tasks in self._held.values() for task_id in tasks)
 
     def _replace_ingress(self, tx: Transaction, node: Node) -> None:
-        """Replace an unused ingress network whose automatic subnet has addresses that the node's host needs.
+        """Replace an unused ingress network whose VXLAN id or automatic subnet the node's host needs.
 
         `init` creates this network before the other nodes are known. The new network has a new id, so that nodes of
         all versions build it from scratch.
@@ -295,7 +295,7 @@ class Allocator:
         shortage = self._shortage(tx, service.id, (network_id for network_id in networks if network_id not in held))
         if shortage:
             raise FailedPrecondition(shortage)
-        ports = self._ports.allocate(service.id, wanted.ports, _rival_ids(tx, service))
+        ports = self._ports.allocate(service.id, wanted.ports, _rival_ids(tx, service), tx.nodes())
         if self._ingress in held and _has_ingress_port(ports):
             networks.append(self._ingress)
         elif wanted.mode is EndpointMode.VIP:

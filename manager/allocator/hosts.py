@@ -1,4 +1,4 @@
-"""The IPv4 addresses that the nodes' hosts use or route to. The subnets of networks avoid them."""
+"""The IPv4 addresses, VXLAN ids and ports that the nodes' hosts use. Networks and automatic ports avoid them."""
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -6,12 +6,23 @@ from ipaddress import IPv4Network
 
 from core.limits import SITE_PREFIX
 from core.model import Network, Node
+from core.settings.network_options import is_encrypted
 
 
 def conflicts(network: Network, node: Node) -> bool:
-    """Return whether the network has an automatic IPv4 subnet with addresses that the node's host needs."""
+    """Return whether the node's host needs the VXLAN id of a plain network, or addresses in an automatic subnet."""
+    if not is_encrypted(network.spec.options) and network.vni in used_vnis([node]):
+        return True
     is_automatic = not any(item.subnet for item in network.spec.subnets)
     return is_automatic and any(map(IPv4Network(network.subnets[0].subnet).overlaps, _needed_by([node])))
+
+
+def used_vnis(nodes: Iterable[Node]) -> set[int]:
+    return {vni for node in nodes if node.description is not None for vni in node.description.host_use.vnis}
+
+
+def used_ports(nodes: Iterable[Node]) -> set[int]:
+    return {item.port for node in nodes if node.description is not None for item in node.description.host_use.ports}
 
 
 def awaits_first_upgraded_node(nodes: Iterable[Node]) -> bool:

@@ -6,9 +6,11 @@ from dataclasses import replace
 from core.errors import FailedPrecondition
 from core.model import Cluster, Network, NetworkAddress, Node
 from manager.allocator.addresses import AddressPool
+from manager.allocator.hosts import used_vnis
 from manager.allocator.subnets import SubnetTable
 
-FIRST_VNI = 4096
+FIRST_VNI = 7_370_000
+"""Far from the ids that other programs choose: 1 in Flannel, 4096 in Calico, and those after it in Docker Swarm."""
 LAST_VNI = (1 << 24) - 1
 
 
@@ -34,11 +36,13 @@ class NetworkTable:
 
         If a subnet is not available, the returned network has an `error` instead.
         """
+        nodes = list(nodes)
         try:
             subnets = self._subnets.allocate(network, cluster, nodes)
         except FailedPrecondition as refusal:
             return replace(network, error=refusal.message)
-        while self._next_vni in self._vnis:
+        of_hosts = used_vnis(nodes)
+        while self._next_vni in self._vnis or self._next_vni in of_hosts:
             self._next_vni = _after(self._next_vni)
         allocated = replace(network, vni=self._next_vni, subnets=subnets, error="")
         self._add(allocated)
@@ -110,4 +114,4 @@ class NetworkTable:
 
 
 def _after(vni: int) -> int:
-    return vni + 1 if vni < LAST_VNI else FIRST_VNI
+    return vni + 1 if FIRST_VNI <= vni < LAST_VNI else FIRST_VNI

@@ -1,15 +1,16 @@
 """Assigns published ports to services."""
 
 from collections import defaultdict, deque
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 
 from core.errors import FailedPrecondition
 from core.host_addresses import PortHolders
-from core.model import Binding, PortConfig, Protocol, PublishMode
+from core.model import Binding, Node, PortConfig, Protocol, PublishMode
+from core.ports import AUTOMATIC_PORTS
+from manager.allocator.hosts import used_ports
 
-FIRST_AUTOMATIC = 30_000
-LAST_AUTOMATIC = 32_767
+FIRST_AUTOMATIC, LAST_AUTOMATIC = AUTOMATIC_PORTS[0], AUTOMATIC_PORTS[-1]
 
 Key = tuple[Protocol, int]
 
@@ -34,12 +35,13 @@ class PortTable:
         return bool(ports)
 
     def allocate(
-        self, service_id: str, wanted: Sequence[PortConfig], rivals: Collection[str] = ()
+        self, service_id: str, wanted: Sequence[PortConfig], rivals: Collection[str] = (), nodes: Iterable[Node] = ()
     ) -> tuple[PortConfig, ...]:
         """Replace the service's ports with `wanted`. The services with the ids `rivals` may have the same ports.
 
-        Ingress ports without a number get a free number. Such a port keeps its previous number if its other fields are
-        unchanged. Raises FailedPrecondition and changes nothing if a port is not available.
+        Ingress ports without a number get one that is also free on the hosts of `nodes`. Such a port keeps its previous
+        number if its other fields are unchanged. Raises FailedPrecondition and changes nothing if a port is not
+        available.
         """
         picked: defaultdict[PortConfig, deque[PortConfig]] = defaultdict(deque)
         stated = {(port.protocol, port.published_port) for port in wanted}
@@ -52,6 +54,8 @@ class PortTable:
         ]
         self._check({service_id, *rivals}, chosen)
         taken = {(port.protocol, port.published_port) for port in chosen}
+        if any(map(_is_automatic, chosen)):
+            taken |= {(Protocol.TCP, number) for number in used_ports(nodes)}
         for position, port in enumerate(chosen):
             if _is_automatic(port):
                 number = self._pick(port.protocol, taken)

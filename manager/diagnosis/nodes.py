@@ -13,7 +13,7 @@ from core.settings.service import settings_of
 from core.words import pluralize
 from manager.diagnosis.impairments import of_lossy_links, on_impaired_nodes
 from manager.diagnosis.pressure import of_pressure
-from manager.diagnosis.remedies import network_errors, unserved_ports
+from manager.diagnosis.remedies import network_errors, port_messages, unserved_ports
 from manager.diagnosis.shares import of_hung_shares
 from manager.finding import Code, Finding, Severity, Subject, SubjectKind, about, whole_seconds
 from manager.networks.encryption_problems import broken_tunnel, with_encryption_problems
@@ -21,7 +21,7 @@ from manager.networks.overlaps import with_overlaps
 from manager.rules import paths
 from manager.rules.bindings import policy_of, users_of
 from manager.rules.encryption import uses_encrypted_network
-from manager.rules.impairments import hang_of, reaches_nobody
+from manager.rules.impairments import hang_of, lacks_relay_port, reaches_nobody
 from manager.rules.ingress_network import ingress_bindings
 from manager.rules.node_addresses import data_path_of, encrypts_all, mismatch, usual_address
 from manager.rules.nodes import KEPT_RETURNS, hostname_of, is_silent, remedy_while_down, reports_engine_error
@@ -35,6 +35,7 @@ _HOUR = 3600 * SECOND
 _JOURNAL = "see `journalctl -u pyswarm` there"
 _CODES: dict[str, Code] = {
     ReportCode.NETWORK: Code.NETWORK,
+    ReportCode.NO_INGRESS: Code.NETWORK,
     ReportCode.DATA_PATH: Code.DATA_PATH,
     ReportCode.REPAIR: Code.REPAIR,
     ReportCode.DISK: Code.DISK,
@@ -93,6 +94,8 @@ def _of_closed_relay_ports(view: View) -> Iterator[Finding]:
             for node_id in report.ids:
                 callers.setdefault(node_id, []).append(hostname_of(node))
     for node in filter(None, map(view.node, callers)):
+        if lacks_relay_port(node):
+            continue  # the node reports its own fault
         names = ", ".join(sorted(callers[node.id]))
         yield Finding(
             Code.RELAY_PORT,
@@ -120,6 +123,8 @@ def _of_node(view: View, node: Node, successor: Node | None, now: int) -> Iterat
         code = _CODES.get(report.code, Code.HOST)
         if code in (Code.MTU, Code.PACKET_LOSS, Code.RELAY_PORT, Code.VOLUME):
             continue  # these findings join the reports of all nodes
+        if report.code == ReportCode.NO_INGRESS:
+            continue  # it is among the errors of the networks
         if code is Code.DATA_PATH and report.ids and all(reaches_nobody(view.node(key)) for key in report.ids):
             continue  # the fault is theirs, and they report it
         severity = Severity.ERROR if code in (Code.DATA_PATH, Code.IMPAIRED) else Severity.WARNING
@@ -294,17 +299,19 @@ def unserved_router_ports(view: View, router: Service) -> Iterator[Finding]:
     nodes = [node for node in view.nodes() if node.status.state is not NodeState.DOWN]
     errors = {}
     for node in nodes:
-        messages = [error.message for error in node.port_errors if error.binding in ports]
-        if messages:
-            errors[hostname_of(node)] = "; ".join(messages)
+        if found := [error for error in node.port_errors if error.binding in ports]:
+            errors[hostname_of(node)] = found
     if errors:
         host = min(errors)
+        has_advice = all(error.owner for error in errors[host])
         count = f"{len(errors)} of {len(nodes)} {pluralize(len(nodes), 'node')}"
         yield Finding(
             Code.PORT,
             Severity.WARNING if len(errors) < len(nodes) else Severity.ERROR,
-            f"{count} cannot serve the router's ports: {host}: {errors[host]}",
-            f"stop the program that `ss -lntp` shows on {host}, or move the router",
+            f"{count} cannot serve the router's ports: {host}: {port_messages(errors[host])}",
+            "or move the router"
+            if has_advice
+            else f"stop the program that `ss -lntp` shows on {host}, or move the router",
             command=_MOVE_ROUTER,
         )
 

@@ -245,13 +245,18 @@ def unserved_ports(view: View, service: Service) -> dict[str, str]:
         errors = [error for error in node.port_errors if error.binding in own]
         if errors and node.status.state is not NodeState.DOWN:
             host = node.description.hostname if node.description else node.id
-            messages = "; ".join(error.message for error in errors)
-            found[node.id] = f"{messages}: {_advice_for_ports(errors).format(host=host)}"
+            found[node.id] = port_messages(errors) + _advice_for_ports(errors).format(host=host)
     return found
 
 
+def port_messages(errors: Sequence[PortError]) -> str:
+    return "; ".join(error.message for error in errors)
+
+
 def _advice_for_ports(errors: Sequence[PortError]) -> str:
-    return _ANOTHER_NODE if all(error.protocol is Protocol.SCTP for error in errors) else _ANOTHER_PORT
+    if all(error.owner for error in errors):  # their messages say how to hand the ports over
+        return ". Or publish another port, or this one on another address: --publish ADDRESS:PORT:TARGET"
+    return f": {_ANOTHER_NODE if all(error.protocol is Protocol.SCTP for error in errors) else _ANOTHER_PORT}"
 
 
 def network_errors(view: View, service: Service) -> dict[str, str]:

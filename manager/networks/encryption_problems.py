@@ -8,6 +8,7 @@ from core.model.tunnels import tunnel_remedy
 from core.settings.network_options import is_encrypted
 from core.words import shortened
 from manager.rules.encryption import encryption_problem
+from manager.rules.impairments import lacks_ingress
 from manager.rules.nodes import hostname_of
 from manager.state.store import View
 
@@ -38,8 +39,12 @@ def unreachable_peers(view: View, node: Node) -> list[Node]:
 
 
 def broken_tunnel(view: View, node: Node) -> str:
-    """Describe the node's unreachable peers, with advice; empty if there are none."""
-    return failed_handshakes(node, unreachable_peers(view, node))
+    """Describe the node's unreachable peers, with advice; empty if there are none.
+
+    A node that cannot set up the ingress network reports the cause itself.
+    """
+    peers = [peer for peer in unreachable_peers(view, node) if not lacks_ingress(peer)]
+    return "" if lacks_ingress(node) else failed_handshakes(node, peers)
 
 
 def failed_handshakes(node: Node, peers: Sequence[Node]) -> str:

@@ -34,6 +34,7 @@ from core.settings.teams import stack_of
 from core.settings.zones import zone_of
 from manager.allocator.hostnames import SHORT_ID
 from manager.rules.encryption import can_encrypt, is_converting
+from manager.rules.impairments import lacks_ingress
 from manager.state.store import View
 
 _REACH = 2
@@ -214,7 +215,8 @@ class ProbeRing:
             is_behind_nat=bool(node.nat_address),
             relay_addr=node.status.addr,
         )
-        wanted = peer if responds_to_probes(node) and addr and not (is_down or is_deleted) else None
+        can_respond = responds_to_probes(node) and not (is_down or is_deleted or lacks_ingress(node))
+        wanted = peer if can_respond and addr else None
         if wanted == self._peers.get(node.id):
             return set()
         before = self.partners(node.id)

@@ -11,11 +11,13 @@ from manager.dispatcher.feed import Feed, Session, Term, Timer
 from manager.dispatcher.nodes import MAX_TEXT
 from manager.networks.acks import StopTimer
 from manager.networks.ingress_state import IngressTable, NodePorts
+from manager.rules.impairments import RELAY_BINDING
 from manager.state.store import Commit
 from proto import dispatcher_pb2 as pb
 from proto import model_pb2
 
 MAX_PORT_ERRORS = 200
+_MAX_OWNER = 40
 _BYTES_PER_SECOND = 100 << 20
 """The maximum average rate of sending."""
 _TIME_PER_SESSION = 0.0005
@@ -85,7 +87,7 @@ class PortFeed(Feed):
         ack = decode(IngressAck, message)
         self._stopping.acked(session.node_id, ack.version)
         published = self._table.published_ports() if ack.errors else set()
-        errors = [error for error in ack.errors if error.binding in published]
+        errors = [error for error in ack.errors if error.binding in published or error.binding == RELAY_BINDING]
         self.term.update_node(session.node_id, "port errors", lambda _, node: with_port_errors(node, errors))
 
 
@@ -95,7 +97,9 @@ def with_port_errors(node: Node, errors: Iterable[PortError]) -> Node:
 
 
 def _shortened(error: PortError) -> PortError:
-    return replace(error, message=error.message[:MAX_TEXT], takeover=error.takeover[:MAX_TEXT])
+    return replace(
+        error, message=error.message[:MAX_TEXT], takeover=error.takeover[:MAX_TEXT], owner=error.owner[:_MAX_OWNER]
+    )
 
 
 def _is_stopping(task: Task) -> bool:

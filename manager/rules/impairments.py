@@ -3,12 +3,15 @@
 New tasks and clients avoid such a node where others can serve. None of its running tasks is stopped.
 """
 
-from core.model import Node, NodeReport
+from core.model import Binding, Node, NodeReport, Protocol
 from core.model.status import LINK_FAULTS, ReportCode
+from core.ports import RELAY_PORT
 
+RELAY_BINDING = Binding(Protocol.TCP, RELAY_PORT)
 _TEXTS: dict[str, str] = {
     ReportCode.HUNG_DISK: "has a disk that hangs",
     ReportCode.HUNG_ENGINE: "has an engine that does not respond",
+    ReportCode.NO_INGRESS: "cannot set up the ingress network",
     ReportCode.DATA_PATH: "reaches no other node",
     ReportCode.LARGE_PACKETS: "loses large packets",
 }
@@ -31,7 +34,18 @@ def hang_of(node: Node | None) -> NodeReport | None:
 
 def reaches_nobody(node: Node | None) -> bool:
     report = impairment_of(node)
-    return report is not None and report.code == ReportCode.DATA_PATH
+    return report is not None and report.code in (ReportCode.DATA_PATH, ReportCode.NO_INGRESS)
+
+
+def lacks_ingress(node: Node) -> bool:
+    """Return whether the node's own fault keeps it from responding to probes and handshakes."""
+    reports = node.description.reports if node.description is not None else ()
+    return any(report.code == ReportCode.NO_INGRESS for report in reports)
+
+
+def lacks_relay_port(node: Node) -> bool:
+    """Return whether the node's relay cannot open the port for other nodes."""
+    return any(error.binding == RELAY_BINDING for error in node.port_errors)
 
 
 def impairment_text(node: Node | None) -> str:

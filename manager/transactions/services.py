@@ -46,6 +46,7 @@ from manager.transactions.engine_checks import check_engine_needs
 from manager.transactions.logins import changes_no_setting, has_new_login, store_login
 from manager.transactions.networks import with_network_ids
 from manager.transactions.references import check_references, check_references_for_rollback
+from manager.transactions.ssh_ports import check_ssh_ports
 from manager.transactions.superseding import note_change, note_removal
 from manager.transactions.trials import stop_new_tasks, store_update
 from manager.workloads.autoscaler.checks import check_autoscale
@@ -79,6 +80,7 @@ def add_service(tx: Transaction, service_id: str, spec: ServiceSpec, now: int, b
     policy.check_change(tx, spec)
     spec = with_kept_replicas(with_route_ports(with_network_ids(tx, spec)), None)
     _check_ports(tx, service_id, spec)
+    check_ssh_ports(tx, spec, None)
     check_fixed_addresses(tx, spec)
     check_proxied_ports(spec)
     check_references(tx, spec)
@@ -113,6 +115,7 @@ def store_spec(tx: Transaction, service: Service, spec: ServiceSpec, now: int, b
     policy.check_change(tx, spec)
     spec = _as_stored(tx, spec, service)
     _check_ports(tx, service.id, spec)
+    check_ssh_ports(tx, spec, service.spec)
     check_fixed_addresses(tx, spec)
     check_proxied_ports(spec, service)
     check_references(tx, spec)

@@ -8,7 +8,7 @@ from pathlib import Path
 from core.model import NodeDescription, Platform, Task
 from worker.executor import NoVolumeGuard, ProjectMounts, VolumeGuard
 from worker.executor.backend import Backend
-from worker.executor.controller import ContainerController, Shared
+from worker.executor.controller import ContainerController, PortRefusal, Shared
 from worker.executor.files import TaskFiles
 from worker.executor.hooks import Hooks
 from worker.executor.image_files import ImageFiles
@@ -49,6 +49,7 @@ class ContainerExecutor:
         layers: SyncedLayers | None = None,
         first_copies: FirstCopies | None = None,
         unnamed: UnnamedVolumes | None = None,
+        port_refusal: PortRefusal | None = None,
     ) -> None:
         self._layers = layers
         self._containers = backend.containers
@@ -66,6 +67,7 @@ class ContainerExecutor:
             proxy=proxy,
             first_copies=first_copies,
             unnamed=unnamed,
+            port_refusal=port_refusal,
             image_files=ImageFiles(backend.containers, backend.volumes),
         )
 

@@ -4,7 +4,7 @@ import asyncio
 import dataclasses
 import time
 from asyncio import FIRST_COMPLETED
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Coroutine, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Collection, Coroutine, Sequence
 from contextlib import AbstractContextManager, ExitStack, aclosing, asynccontextmanager, nullcontext, suppress
 from functools import partial
 from pathlib import Path
@@ -70,6 +70,10 @@ _CODES_OF_CAUSES = {_HOST_RESTARTED: StatusCode.HOST_RESTARTED, PROBABLY_OUT_OF_
 log = logger("worker.executor")
 
 
+type PortRefusal = Callable[[Task], Awaitable[str]]
+"""Returns why a task must not take its ports in mode host; empty if it may."""
+
+
 @dataclasses.dataclass(frozen=True, slots=True)
 class Shared:
     backend: Backend
@@ -87,6 +91,7 @@ class Shared:
     proxy: Proxy | None = None
     first_copies: FirstCopies | None = None
     unnamed: UnnamedVolumes | None = None
+    port_refusal: PortRefusal | None = None
     pull_policy: PullPolicy = dataclasses.field(default_factory=PullPolicy)
 
 
@@ -190,6 +195,8 @@ class ContainerController:
         if self._may_recreate and (container is None or self._must_recreate):
             await self._recreate()
         self._attachments = await self._shared.networks.attachments(self._task)
+        if self._shared.port_refusal and (refusal := await self._shared.port_refusal(self._task)):
+            raise TaskError(refusal)
         try:
             async with self._files():
                 await self._start_on_volumes()

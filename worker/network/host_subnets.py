@@ -12,7 +12,7 @@ from core.model.status import NodeReport, ReportCode
 from core.ports import DATA_PATH_PORT
 from worker.network import rtnetlink
 from worker.network.dns.resolvers import dns_servers
-from worker.network.plan import BRIDGE_PREFIX, DEFAULT_BRIDGE
+from worker.network.plan import DEFAULT_BRIDGE, is_bridge
 from worker.network.rtnetlink import IPAddress, IPNetwork, Route
 from worker.network.state import Networks
 
@@ -28,22 +28,22 @@ _IPV6_SITE_PREFIX = 48
 
 def host_subnets() -> tuple[str, ...]:
     """Return the IPv4 subnets and addresses (as /32) that the host needs, except those of containers."""
-    return tuple(map(str, sorted(_outermost(_used(4, lambda name: _is_ours(name) or is_engine_bridge(name))))))
+    return tuple(map(str, sorted(_outermost(_used(4, lambda name: is_bridge(name) or is_engine_bridge(name))))))
 
 
 def host_routes() -> tuple[str, ...]:
     """Return the other private IPv4 subnets to which the host has routes, in any routing table.
 
     The engine's bridges in its default address pools are left out, because they come and go with users' containers.
+    Only its default bridge stays.
     """
-    names = dict(socket.if_nameindex())
+    passing = _numbers(lambda name: is_engine_bridge(name) and name != "docker0")
     found = {
         route.destination
-        for route in _routes(4, _numbers(_is_ours))
+        for route in _routes(4, _numbers(is_bridge))
         if isinstance(route.destination, IPv4Network) and route.destination.prefixlen > 1
         if not route.destination.network_address.is_global
-        if not any(is_engine_bridge(names.get(number, "")) for number in route.interfaces)
-        or not any(route.destination.subnet_of(pool) for pool in _ENGINE_POOLS)
+        if passing.isdisjoint(route.interfaces) or not any(route.destination.subnet_of(pool) for pool in _ENGINE_POOLS)
     }
     return tuple(map(str, sorted(summarized(found.difference(map(IPv4Network, host_subnets())), _MOST_REPORTED))))
 
@@ -64,7 +64,7 @@ def is_engine_bridge(interface: str) -> bool:
 def overlapping_subnet(subnet: str) -> str:
     """Return a subnet or address (as /32 or /128) that the host needs and that overlaps with `subnet`, if any."""
     wanted = ip_network(subnet)
-    return str(min(filter(wanted.overlaps, _outermost(_used(wanted.version, _is_ours))), default=""))
+    return str(min(filter(wanted.overlaps, _outermost(_used(wanted.version, is_bridge))), default=""))
 
 
 def diverted(networks: Networks) -> Iterator[NodeReport]:
@@ -119,10 +119,6 @@ def _routes(version: int, ignored: set[int]) -> Iterable[Route]:
 
 def _numbers(is_wanted: Callable[[str], bool]) -> set[int]:
     return {number for number, name in socket.if_nameindex() if is_wanted(name)}
-
-
-def _is_ours(interface: str) -> bool:
-    return interface.startswith(BRIDGE_PREFIX) and interface != DEFAULT_BRIDGE
 
 
 def _source_for(address: IPAddress) -> IPAddress | None:

@@ -2,7 +2,7 @@
 
 import socket
 import threading
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
 from core.errors import FailedPrecondition, PyswarmError
@@ -20,6 +20,7 @@ from worker.network.engine_firewall import EngineFirewall
 from worker.network.fast_path import FAST_PATH, fast_path_table
 from worker.network.firewall_requirements import for_published, of_networks, unmet
 from worker.network.firewalls import firewalls, published_ports
+from worker.network.foreign_objects import VxlanDevice, id_conflict, port_conflict, table_conflict, vxlan_devices
 from worker.network.host_subnets import diverted
 from worker.network.links import Failures, Links, adapt_ports
 from worker.network.peers.responder import Responder
@@ -27,10 +28,12 @@ from worker.network.plan import (
     BRIDGE_PREFIX,
     DEFAULT_LINK,
     EMPTY,
+    Device,
     NodeLink,
     Underlay,
     bridge_name,
     concerns,
+    device_name,
     is_entry,
     own_address,
     peer_of,
@@ -74,6 +77,9 @@ class Kernel:
             if reason := prepare():
                 raise FailedPrecondition(reason)
             self._nftables = Nftables()
+            if reason := table_conflict(self._nftables):
+                self._nftables.close()
+                raise FailedPrecondition(reason)
         except PyswarmError:
             self._owner.close()
             raise
@@ -136,14 +142,16 @@ class Kernel:
             underlay, tunnel_error = self._apply_tunnel(networks, link)
             wanted = plan(networks, self._node_id, link, has_tunnel=underlay is not None)
             failures |= self._links.apply(wanted, underlay)
-            self._filter.apply([rules(networks, self._node_id, link)])
+            others = vxlan_devices() if failures else []
+            foreign_ids = {device.vni for device in wanted.devices.values() if id_conflict(device, others)}
+            self._filter.apply([rules(networks, self._node_id, link, foreign_ids)])
             self._apply_timeouts()
             self._apply_fast_path(networks)
             self._forget_removed(backends(networks))
         except (PyswarmError, OSError) as error:
             return dict.fromkeys(networks, str(error))
         errors = {
-            network_id: _explained(command, reason)
+            network_id: _explained(command, reason, wanted.devices.get(device_name(network_id)), others)
             # Only a network's first failure is returned, because this failure can cause the network's later failures.
             for command, reason in reversed(failures.items())
             if not is_entry(command)
@@ -339,12 +347,12 @@ def _refused_peers(network: KnownNetwork, failures: Failures) -> NodeReport | No
     return None
 
 
-def _explained(command: str, reason: str) -> str:
-    if "Address already in use" in reason:
-        return (
-            "another program uses the UDP port that overlay networks need: stop that program (`ss -lunp` shows its "
-            "name), or create the cluster with another --data-path-port"
-        )
+def _explained(command: str, reason: str, device: Device | None, others: Sequence[VxlanDevice]) -> str:
+    """Return the error of a network with this `device`. `others` are the devices of other programs."""
+    if device is not None and (conflict := id_conflict(device, others)):
+        return conflict
+    if device is not None and "Address already in use" in reason:
+        return port_conflict(device.port, others)
     return f"the kernel refuses `ip {command}`: {reason}"
 
 

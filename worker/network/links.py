@@ -15,13 +15,11 @@ from pathlib import Path
 from typing import Any
 
 from core.errors import FailedPrecondition
-from core.model.network import DEVICE_PREFIX
 from core.model.node_addresses import OVERLAY_ADDRESSES
 from core.programs import run_program
 from worker.network import rtnetlink
 from worker.network.entries import change_entries
 from worker.network.plan import (
-    BRIDGE_PREFIX,
     DEFAULT_BRIDGE,
     LOOPBACK,
     ROUTE_PROTOCOL,
@@ -29,6 +27,8 @@ from worker.network.plan import (
     Plan,
     Underlay,
     commands,
+    is_bridge,
+    is_device,
 )
 
 _IPV6_ADDRESSES = Path("/proc/thread-self/net/if_inet6")
@@ -83,7 +83,7 @@ class Links:
 def read() -> Plan:
     """Return the kernel's state, with this program's devices and routes only."""
     links = query("ip", "-details", "link", "show", "type", "vxlan")
-    devices = {link["ifname"]: _device(link) for link in links if link["ifname"].startswith(DEVICE_PREFIX)}
+    devices = {link["ifname"]: _device(link) for link in links if is_device(link["ifname"])}
     nodes, ports, neighbours = {}, set(), {}
     if devices:
         for entry in query("bridge", "fdb", "show"):
@@ -95,7 +95,7 @@ def read() -> Plan:
         for entry in query("ip", "neigh", "show", "nud", "permanent"):
             if entry["dev"] in devices:
                 neighbours[entry["dev"], entry["dst"]] = entry["lladdr"]
-    routes = query("ip", "route", "show", "table", "local", "proto", ROUTE_PROTOCOL)
+    routes = query("ip", "route", "show", "table", "local", "dev", LOOPBACK, "proto", ROUTE_PROTOCOL)
     virtual_ips = {(LOOPBACK, route["dst"]) for route in routes} | _ipv6_addresses()
     main_routes = query("ip", "route", "show", str(OVERLAY_ADDRESSES), "proto", ROUTE_PROTOCOL)
     to_nodes = {(route["dev"], route.get("prefsrc", "")) for route in main_routes}
@@ -108,10 +108,10 @@ def adapt_ports() -> Mapping[str, str]:
     In hairpin mode, a bridge can send a packet out of the port at which it arrived. So a container that connects
     to its own service can be connected to itself.
     """
-    ports = [port for port in rtnetlink.bridge_ports() if port.bridge.startswith(BRIDGE_PREFIX)]
+    ports = [port for port in rtnetlink.bridge_ports() if is_bridge(port.bridge) or port.bridge == DEFAULT_BRIDGE]
     lines = []
     for name, bridge, is_hairpin in ports:
-        if name.startswith(DEVICE_PREFIX):
+        if is_device(name):
             use_all_processors(name)
         elif not is_hairpin:
             use_all_processors(name)
@@ -141,8 +141,8 @@ def processor_mask(count: int) -> str:
 
 def remove_bridges(kept: Container[str]) -> None:
     """Delete this program's bridges that are not in `kept`. Such bridges remain if the engine's data is deleted."""
-    names = [name for _, name in socket.if_nameindex() if name.startswith(BRIDGE_PREFIX)]
-    run_batch("ip", [f"link delete {name}" for name in names if name not in kept and name != DEFAULT_BRIDGE])
+    names = [name for _, name in socket.if_nameindex() if is_bridge(name)]
+    run_batch("ip", [f"link delete {name}" for name in names if name not in kept])
 
 
 def _ipv6_addresses() -> set[tuple[str, str]]:
@@ -154,7 +154,7 @@ def _ipv6_addresses() -> set[tuple[str, str]]:
     found = set()
     for line in lines:
         digits, _, prefix_length, _, _, interface = line.split()
-        if interface.startswith(BRIDGE_PREFIX) and prefix_length == "80":
+        if is_bridge(interface) and prefix_length == "80":
             found.add((interface, str(IPv6Address(bytes.fromhex(digits)))))
     return found
 

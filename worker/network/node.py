@@ -15,7 +15,7 @@ from core.errors import PyswarmError
 from core.linux.host_changes import HostChanges, Part
 from core.logs import logger
 from core.model import DNSService, NetworkAck, NetworkError, NetworkUpdate, Task
-from core.model.network import PROBES
+from core.model.network import PROBES, DataPathState
 from core.model.status import NodeReport, ReportCode
 from core.settings.routes import is_router
 from core.settings.service import settings_of
@@ -93,6 +93,10 @@ class NodeNetworks:
         self._problems_due = math.inf
         """When to look for `_host_problems` again, by the event loop's clock."""
         self._ack = NetworkAck()
+        self._own_fault: DataPath | None = None
+        """Replaces the results of the probes while the ingress network cannot be set up."""
+        self._failing_since: dict[str, float] = {}
+        """When the set-up of that network first failed, by its id and the event loop's clock."""
         self._changed = asyncio.Condition()
         self._updated = asyncio.Event()
         """Set once a manager has sent this node's networks."""
@@ -114,7 +118,7 @@ class NodeNetworks:
 
     @property
     def data_path(self) -> DataPath:
-        return self._probes.result
+        return self._own_fault or self._probes.result
 
     @property
     def far_nodes(self) -> Mapping[str, int]:
@@ -136,7 +140,7 @@ class NodeNetworks:
     def errors(self) -> tuple[str, ...]:
         """Why this node cannot set up some networks, and which nodes it does not reach."""
         found = [error.message for error in self._ack.errors]
-        if unreachable := ", ".join(self._probes.unreachable):
+        if self._own_fault is None and (unreachable := ", ".join(self._probes.unreachable)):
             found.append(f"no responses come from {unreachable}, so new clients go to tasks on other nodes if possible")
         return tuple(found)
 
@@ -339,9 +343,27 @@ class NodeNetworks:
         for error in found:
             if error not in self._ack.errors:
                 log.warning("cannot set up a network", reason=error.message)
+        before, self._own_fault = self.data_path.problems, self._find_own_fault(found)
+        if self.data_path.problems != before:
+            self._on_ack(self._ack)
         if report := self._encryption.report:
             self._tunnel_changed.set()
         return NetworkAck(version, tuple(found), report)
+
+    def _find_own_fault(self, errors: Iterable[NetworkError]) -> DataPath | None:
+        """Return the result if the ingress network has failed. It has a report once a retry has failed too."""
+        missing = {key for key, known in self._networks.items() if known.settings.ingress} - self._setup.ready
+        error = next((error for error in errors if error.network_id in missing), None)
+        if error is None:
+            self._failing_since = {}
+            return None
+        now = asyncio.get_running_loop().time()
+        since = self._failing_since.setdefault(error.network_id, now)
+        if now - since < RETRY_PERIOD:
+            return DataPath(DataPathState.CHECKING)
+        report = NodeReport(ReportCode.NO_INGRESS, error.message)
+        is_encrypted = self._networks[error.network_id].is_encrypted
+        return DataPath(DataPathState.CHECKED, problems=(report,), is_encrypted=is_encrypted)
 
 
 def open_networks(

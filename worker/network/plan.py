@@ -4,6 +4,7 @@ A VXLAN device connects a network's bridge on this node to the bridges on other 
 to containers and nodes that the managers have announced.
 """
 
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from functools import lru_cache
@@ -20,6 +21,8 @@ BRIDGE_PREFIX = "psw"
 DEFAULT_BRIDGE = f"{BRIDGE_PREFIX}0"
 """On a node without an engine, the bridge of tasks without networks."""
 _CONVERTED_PREFIX = f"{DEVICE_PREFIX}_"
+_BRIDGE_NAME = re.compile(f"{BRIDGE_PREFIX}[0-9a-z]{{12}}")
+_DEVICE_NAME = re.compile(f"{DEVICE_PREFIX}[0-9a-z_][0-9a-z]{{11}}")
 LOOPBACK = "lo"
 ROUTE_PROTOCOL = "140"
 """Marks this program's routes."""
@@ -116,6 +119,16 @@ def bridge_name(network_id: str) -> str:
 
 def device_name(network_id: str) -> str:
     return DEVICE_PREFIX + short(network_id)
+
+
+def is_bridge(interface: str) -> bool:
+    """Return whether `bridge_name` can have given this name. Other programs' names may have the same prefix."""
+    return bool(_BRIDGE_NAME.fullmatch(interface))
+
+
+def is_device(interface: str) -> bool:
+    """Return whether `device_name` or `tunnel_device_name` can have given this name."""
+    return bool(_DEVICE_NAME.fullmatch(interface))
 
 
 def tunnel_device_name(network: KnownNetwork) -> str:
@@ -364,4 +377,5 @@ def _addresses(old: Plan, new: Plan) -> Iterable[str]:
     for bridge, _ in old.overlay_routes - new.overlay_routes:
         yield f"route delete {OVERLAY_ADDRESSES} dev {bridge} proto {ROUTE_PROTOCOL}"
     for bridge, address in new.overlay_routes - old.overlay_routes:
-        yield f"route replace {OVERLAY_ADDRESSES} dev {bridge} src {address} proto {ROUTE_PROTOCOL}"
+        # `replace` would delete another program's route to the same addresses.
+        yield f"route append {OVERLAY_ADDRESSES} dev {bridge} src {address} proto {ROUTE_PROTOCOL}"

@@ -1,11 +1,11 @@
 """Finds this host's features for networks, missing kernel modules, and a small MTU."""
 
 import os
+import shutil
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from core.model.network import DEVICE_PREFIX
 from core.ports import DATA_PATH_PORT
 from core.programs import run_program
 from worker.network.plan import NodeLink
@@ -38,14 +38,14 @@ def prepare() -> str:
         return _NO_BRIDGE_FILTER
     if not os.access(_SYSCTL / _BRIDGE_FILTER, os.W_OK):
         return "cannot change the kernel's network settings: run the daemon as root"
-    return _vxlan_problem(f"{DEVICE_PREFIX}probe")
+    return _vxlan_problem()
 
 
 def missing_modules() -> Iterator[str]:
     """Yield an error for each kernel module that networks need and this host lacks. Change no settings."""
     if not (_SYSCTL / _BRIDGE_FILTER).exists() and not _can_load("br_netfilter"):
         yield _NO_BRIDGE_FILTER
-    if problem := _vxlan_problem("pyswarm-check"):  # `prepare` can run at the same time, so use another device name
+    if problem := _vxlan_problem():
         yield problem
 
 
@@ -56,15 +56,12 @@ def _can_load(module: str) -> bool:
         return False
 
 
-def _vxlan_problem(name: str) -> str:
-    """Create and delete the VXLAN device `name`. Return the reason if this fails, else an empty string."""
-    delete = ("ip", "link", "delete", name)
-    try:
-        run_program(delete)  # a killed process may have left this device
-        added = run_program(["ip", "link", "add", name, "type", "vxlan", "id", "1", "dstport", str(DATA_PATH_PORT)])
-        run_program(delete)
-    except FileNotFoundError:
+def _vxlan_problem() -> str:
+    """Create a VXLAN device in a temporary namespace, where all ids are free. Return the reason if this fails."""
+    if shutil.which("ip") is None:
         return "the command ip is missing: run `apt install iproute2`"
+    device = ("probe", "type", "vxlan", "id", "1", "dstport", str(DATA_PATH_PORT))
+    added = run_program(["unshare", "--net", "ip", "link", "add", *device])
     if added.returncode:
         return f"the kernel cannot create VXLAN devices ({added.stderr.strip()}): run `modprobe vxlan`"
     return ""

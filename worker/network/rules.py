@@ -14,7 +14,7 @@
 Most sets and some rules exist twice, for IPv4 and for IPv6.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from itertools import product
 from string import Template
@@ -30,6 +30,8 @@ from worker.network.state import KnownNetwork, Networks, has_external_access, me
 from worker.network.withdrawals import withdrawn_pairs
 
 TABLE = "inet pyswarm"
+OWN_CHAIN = "from_nodes"
+"""TABLE always has this chain, which tells it from a user's table of the same name."""
 MARK = 0x70737731
 """The mark of connections to virtual IPs.
 
@@ -156,9 +158,9 @@ _WITHDRAWALS = (
 )
 
 
-def rules(networks: Networks, node_id: str, link: NodeLink = DEFAULT_LINK) -> Table:
-    """Return the table that the node `node_id` needs for these networks."""
-    chains = {**_RULES, **_vxlan_chains(networks)}
+def rules(networks: Networks, node_id: str, link: NodeLink = DEFAULT_LINK, foreign_ids: Container[int] = ()) -> Table:
+    """Return the table that the node `node_id` needs. Other programs' devices have the VXLAN ids `foreign_ids`."""
+    chains = {**_RULES, **_vxlan_chains(networks, foreign_ids)}
     elements: _Elements = {name: {} for name in _SETS}
     for network in networks.values():
         local = [peer for peer in network.peers.values() if peer.node_id == node_id]
@@ -193,11 +195,11 @@ def backends(networks: Networks) -> Mapping[str, frozenset[str]]:
     }
 
 
-def _vxlan_chains(networks: Networks) -> _Chains:
+def _vxlan_chains(networks: Networks, foreign_ids: Container[int]) -> _Chains:
     """Return the chains that depend on the networks' VXLAN ports and identifiers."""
     chains: _Chains = {
         # Without `notrack`, the kernel would track each connection between containers twice.
-        "from_nodes": (*_both("$ip saddr @nodes$n notrack accept"), *_from_others(networks)),
+        OWN_CHAIN: (*_both("$ip saddr @nodes$n notrack accept"), *_from_others(networks, foreign_ids)),
         "to_nodes": tuple(_both("$ip daddr @nodes$n notrack accept")),
         "receiving": (),
         "sending": (_NO_REDIRECTS,),
@@ -205,7 +207,7 @@ def _vxlan_chains(networks: Networks) -> _Chains:
     ports = {str(network.settings.data_path_port or DATA_PATH_PORT) for network in networks.values()}
     if ports:
         is_vxlan = f"udp dport {{ {', '.join(sorted(ports))} }}"
-        chains["receiving"] = (f"{is_vxlan} jump from_nodes", _UNTRACKED_QUERIES)
+        chains["receiving"] = (f"{is_vxlan} jump {OWN_CHAIN}", _UNTRACKED_QUERIES)
         chains["sending"] = (f"{is_vxlan} jump to_nodes", _NO_REDIRECTS)
     return chains
 
@@ -343,15 +345,16 @@ def _forward_to(backends: tuple[str, ...]) -> tuple[str, ...]:
     return f"dnat {protocol} to numgen random mod {len(backends)} map {{ {choices} }}", last
 
 
-def _from_others(networks: Networks) -> Iterator[str]:
+def _from_others(networks: Networks, foreign_ids: Container[int]) -> Iterator[str]:
     """Yield rules that drop packets from unknown nodes to this node's networks.
 
     Other programs can use the same port, so the rules check the VXLAN identifier. The rules do not drop packets that
-    this node only forwards, because those belong to other clusters.
+    this node only forwards, because those belong to other clusters. Encrypted networks have no device on this port.
     """
     by_port: dict[int, list[KnownNetwork]] = {}
     for network in networks.values():
-        by_port.setdefault(network.settings.data_path_port or DATA_PATH_PORT, []).append(network)
+        if network.accepts_plain and network.settings.vni not in foreign_ids:
+            by_port.setdefault(network.settings.data_path_port or DATA_PATH_PORT, []).append(network)
     for port, members in sorted(by_port.items()):
         identifiers = ", ".join(str(vni) for vni in sorted({network.settings.vni for network in members}))
         yield f"udp dport {port} @th,96,24 {{ {identifiers} }} fib daddr type local drop"

@@ -6,12 +6,13 @@ from functools import partial
 
 import click
 
+from core.settings.port_handover import TAKE_PORT
 from core.settings.volumes import MOVE_ON_DRAIN
 from pyswarm.cli.node.listing import nodes_argument
 from pyswarm.cli.output.printing import print_once, print_text
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.completion import complete_nodes
-from pyswarm.cli.parsing.options import LABEL, Choice, mapping
+from pyswarm.cli.parsing.options import LABEL, Choice, IntRange, mapping
 from pyswarm.cli.volume.notes import print_left_behind
 from pyswarm.cli.volume.waiting import wait_for_drain
 from pyswarm.cli.waiting import pass_waiting_client
@@ -37,6 +38,13 @@ _DRAIN_TIMEOUT = 900.0
 @click.option("--label-add", multiple=True, type=LABEL, help="Add or update a node label, like key=value.")
 @click.option("--label-rm", multiple=True, help="Remove a node label.")
 @click.option(
+    "--take-port",
+    multiple=True,
+    type=IntRange(1, 65535),
+    metavar="PORT",
+    help="Let the node take this published port as soon as it is free, although another program has used it.",
+)
+@click.option(
     "--move-volumes", is_flag=True, help="With --availability drain: move the node's volumes to other nodes, and wait."
 )
 @click.option("--force", is_flag=True, help="Change the node even if a service loses its quorum.")
@@ -49,6 +57,7 @@ def update(
     role: str | None,
     label_add: tuple[str, ...],
     label_rm: tuple[str, ...],
+    take_port: tuple[int, ...],
     move_volumes: bool,
     force: bool,
     detach: bool,
@@ -59,6 +68,7 @@ def update(
     def change(found: api.Node) -> bool:
         spec = found["Spec"]
         spec["Labels"] = change_labels(spec.get("Labels") or {}, label_add, label_rm, "node")
+        spec["Labels"] |= {f"{TAKE_PORT}.{port}": "true" for port in take_port}
         if move_volumes:
             spec["Labels"][MOVE_ON_DRAIN] = "true"
         elif availability and MOVE_ON_DRAIN not in mapping(label_add):

@@ -16,7 +16,9 @@ from prometheus_client.registry import Collector
 from core.errors import FailedPrecondition
 from core.host_port import parse_host_port
 from core.late_imports import import_late
+from core.linux import listening
 from core.linux.filesystems import Space
+from core.model import Protocol as Transport
 from pyswarm.daemon.metrics.containers import SampleCollector
 from worker.usage.meter import Meter
 lazy from manager.server.manager import Manager
@@ -97,8 +99,10 @@ class MetricsServer:
                 lambda: _handler(server), address.host, address.port, backlog=_MOST_CONNECTIONS
             )
         except OSError as error:
+            owner = await asyncio.to_thread(listening.process_on, Transport.TCP, address.port)
+            reason = f"{owner} uses this port" if owner else error.strerror
             raise FailedPrecondition(
-                f"cannot serve metrics on {address}: {error.strerror}; choose another address with --metrics-addr"
+                f"cannot serve metrics on {address}: {reason}; choose another address with --metrics-addr"
             ) from None
 
     async def stop(self) -> None:

@@ -13,6 +13,7 @@ from worker.bulk.port import BulkPort
 from worker.disks.watch import DiskWatch
 from worker.executor.backend import Backend, BackendSettings
 from worker.executor.container_executor import ContainerExecutor
+from worker.executor.controller import PortRefusal
 from worker.executor.factory import open_backend
 from worker.executor.files import TaskFiles
 from worker.executor.secrets_and_configs import SecretsAndConfigs
@@ -54,6 +55,7 @@ class Execution:
         credentials: Credentials,
         backend: Backend,
         networks: Networks,
+        port_refusal: PortRefusal,
         agent: Callable[[], Agent],
     ) -> None:
         port = BulkPort(credentials, state.relay_socket)
@@ -108,6 +110,7 @@ class Execution:
             layers=layers,
             first_copies=FirstCopies(state.first_copy, backend.volumes) if config.executor == "docker" else None,
             unnamed=UnnamedVolumes(backend.containers, self.volumes.storage),
+            port_refusal=port_refusal,
         )
 
     async def close(self) -> None:

@@ -4,6 +4,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from random import Random
 
@@ -15,6 +16,7 @@ from core.faults import Faults, Part, keep_running
 from core.late_imports import import_late
 from core.model import IngressNetwork, Role
 from core.model.status import NodeReport, ReportCode
+from core.settings.port_handover import handed_over
 from core.transport.streams import Stream
 from identity.credentials import Credentials
 from identity.model import NodeIdentity
@@ -35,6 +37,7 @@ from pyswarm.daemon.node.renewal import Renewer, Wanted, ask_managers
 from pyswarm.daemon.node.repairs import HostRepairs
 from pyswarm.daemon.node.repository_keys import ManagerRestic
 from pyswarm.daemon.node.role import ManagerRole
+from pyswarm.daemon.node.shared_host import SharedHost
 from pyswarm.daemon.node.state import Membership, StateDir
 from pyswarm.daemon.node_api import ManagerPeer
 from pyswarm.daemon.usage_history.database import UsageDatabase
@@ -108,13 +111,15 @@ class Member:
             credentials,
             on_ports=lambda ack: self._agent.ports_changed(ack),
             on_routers=lambda peers: self._execution.proxy.set_peers(peers),
+            tasks=lambda: (replace(item.task, status=item.status) for item in self._agent.tasks),
         )
+        self._host = SharedHost(lambda: self._ports.foreign.listening)
         self._database = SqliteDatabase(state.worker_database)
         self.backend = backend_of(config, state, self.identity.cluster_id, self.identity.node_id)
         self._networks = self._open_networks()
         self.repairs = HostRepairs((self._networks.repair, self._ports.kernel.repair))
         self._execution: Execution = Execution(
-            config, state, credentials, self.backend, self._networks, lambda: self._agent
+            config, state, credentials, self.backend, self._networks, self._ports.foreign.refusal, lambda: self._agent
         )
         self.images, self.volumes = self._execution.images, self._execution.volumes
         self.disks = self._execution.disks
@@ -166,7 +171,8 @@ class Member:
             networks=self._networks,
             data_path_addr=self.addresses.data_path,
             errors=lambda: (*self._problems, *self._faults.messages),
-            reports=lambda: (*self.disks.reports, *conntrack.reports(), *self._address_problems),
+            reports=lambda: (*self.disks.reports, *conntrack.reports(), *self._address_problems, *self._host.reports),
+            host_use=self._host.use,
             shortages=pressure.shortages,
             overloads=Overloads(self.meter, pressure).measure,
             streams=streams,
@@ -281,10 +287,9 @@ class Member:
         problems = (report.message for report in self._networks.problems)
         networks = (*problems, *self._networks.errors, *self.attachments.warnings)
         host = (*self._ports.kernel.warnings, *self.repairs.warnings, *self._execution.sockets.warnings)
-        reports = (
-            report.message for report in (*self._address_problems, *self.disks.reports, *self._agent.hangs.reports)
-        )
-        return (*connection, *self._faults.messages, *unserved, *networks, *host, *reports)
+        reports = (*self._address_problems, *self._host.reports, *self.disks.reports, *self._agent.hangs.reports)
+        messages = (report.message for report in reports)
+        return tuple(dict.fromkeys((*connection, *self._faults.messages, *unserved, *networks, *host, *messages)))
 
     def disk_hang(self) -> str:
         """Return the report about a disk of this node that hangs now; empty if none does."""
@@ -353,9 +358,10 @@ class Member:
     async def _run(self) -> None:
         self._faults.start()
         self._cleanup.resume()
-        await self._ports.start()
+        await asyncio.gather(self._ports.start(), self._host.check())
         self._spawn("the agent", self._agent.run)
         self._spawn("the search for moved managers", self._try_given_managers)
+        self._spawn("the check of other programs' devices and routes", self._host.run)
         self._spawn("the repair of networks", self._networks.run)
         if self._networks.features:
             self._spawn("the check of the tunnel", self._networks.watch_tunnel)
@@ -487,6 +493,7 @@ class Member:
 
     def _on_info(self, info: dispatcher_pb2.SessionInfo) -> None:
         self._reported_managers = tuple(ManagerPeer(peer.node_id, peer.addr) for peer in info.managers)
+        self._ports.hand_over(handed_over(info.node.spec.labels))
         self.renewer.set_wanted(Wanted(Role(info.node.role), info.certificate_issuer, info.root_ca))
 
     def _saved_certificate(self) -> dispatcher_pb2.HeldCertificate:

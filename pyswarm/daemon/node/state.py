@@ -26,6 +26,7 @@ native.sock      where the native executor answers calls about containers
 layers-*.json    the layers of images that are synced to disk, for each executor
 first-copy.json  the volumes that the engine fills from an image, until they are synced
 relay.sock       the control socket of the relay, which serves published ports
+relay.foreign    the published ports that stay free for other programs
 bulk.sock        receives connections for bulk data from the relay
 sockets/         the sockets of pyswarm's APIs that tasks have mounted
 lock             locked by the daemon that uses the folder
@@ -64,6 +65,7 @@ _OURS = (
     "audit",
     "usage.db*",
     "relay.sock",
+    "relay.foreign*",
     "bulk.sock",
     "worker.db*",
     "mounts",

@@ -8,12 +8,14 @@ from core.clock import SECOND
 from core.docker import engine_swarm
 from core.executors import DOCKER_SNAP
 from core.linux.filesystems import Usage
+from core.linux.listening import Owner
 from core.model import tunnels
 from core.ports import DATA_PATH_PORT, JOINING_OFFSET, MANAGER_PORT, RELAY_PORT
 from core.units import format_duration, format_size
 from pyswarm.common import api
 from worker.disks.trend import FULL
 from worker.network import firewall_requirements
+from worker.network.foreign_objects import VxlanDevice
 from worker.network.rulesets import Ruleset
 
 _OLDEST_ENGINE = (20, 10)
@@ -166,7 +168,7 @@ def node_findings(info: api.Info, others: Iterable[Finding]) -> Iterator[Finding
 
 def port_findings(ports: Collection[Port], listeners: Iterable[Listener]) -> Iterator[Finding]:
     """Judge whether other programs use `ports`. RELAY is the only TCP port that workers need."""
-    used = [listener for listener in sorted(listeners) if listener.port in ports and not _is_ours(listener.command)]
+    used = [listener for listener in sorted(listeners) if listener.port in ports and not _is_ours(listener)]
     for port, pid, command in used:
         status = Status.ERROR
         program = command[0] if command else "an unknown program"
@@ -213,11 +215,20 @@ def firewall_findings(
     yield from found or [Finding("firewall", Status.OK, "nftables works, and no INPUT rule closes pyswarm's ports")]
 
 
-def _is_ours(command: Sequence[str]) -> bool:
-    """Return whether the command line is that of the daemon, of the relay, or of the tunnel's wireguard-go."""
-    programs = [part.rpartition("/")[2] for part in command[:5]]
-    is_tunnel = programs[:1] == [tunnels.USERSPACE] and command[-1].startswith("pwg")
-    return is_tunnel or not {"ingress.relay", "pyswarm", "pyswarm_orchestrator"}.isdisjoint(programs)
+def _is_ours(listener: Listener) -> bool:
+    return Owner(listener.pid, tuple(listener.command)).is_pyswarm
+
+
+def vxlan_findings(ports: Collection[Port], devices: Iterable[VxlanDevice]) -> Iterator[Finding]:
+    """Judge the VXLAN devices of other programs on `ports`. Only the cluster knows the ids of its networks."""
+    for device in devices:
+        port = Port("UDP", device.port)
+        if port in ports and device.has_all_ids:
+            advice = "remove it, or create the cluster with another --data-path-port"
+            yield Finding("host", Status.ERROR, f"the VXLAN device {device.name} takes all of port {port}: {advice}")
+        elif port in ports:
+            details = f"the VXLAN device {device.name} has the id {device.vni} on port {port}; new networks avoid it"
+            yield Finding("host", Status.OK, details)
 
 
 def space_findings(free: Mapping[str, int], has_engine: bool = True) -> Iterator[Finding]:

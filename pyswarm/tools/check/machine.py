@@ -2,23 +2,23 @@
 
 import os
 import shutil
-import socket
 import statistics
 import time
 from collections.abc import Collection, Iterator
-from contextlib import closing, suppress
+from contextlib import closing
 from pathlib import Path
 from tempfile import TemporaryFile
 
-import psutil
-
 from core.errors import FailedPrecondition, PyswarmError, Unavailable
+from core.linux import listening
 from core.linux.conntrack import check_table
 from core.linux.filesystems import space_of
 from core.linux.nftables import Nftables
+from core.model import Protocol
 from core.model.tunnels import USERSPACE
 from pyswarm.common import api
 from pyswarm.daemon.config import USERSPACE_WIREGUARD
+from pyswarm.daemon.node.shared_host import conflicts
 from pyswarm.tools.check import apparmor
 from pyswarm.tools.check.findings import (
     PROGRAMS,
@@ -35,11 +35,13 @@ from pyswarm.tools.check.findings import (
     space_findings,
     sync_finding,
     unwritable_finding,
+    vxlan_findings,
 )
 from pyswarm.tools.check.native import native_findings
 from worker.executor.factory import try_engine
 from worker.network import probe
 from worker.network.firewalls import firewalls, published_ports
+from worker.network.foreign_objects import table_conflict, vxlan_devices
 from worker.network.tunnel.wireguard import find_support
 
 _SYNCS = 9
@@ -58,7 +60,8 @@ def quick_findings(
     yield from native_findings() if engine is None else engine_findings(engine)
     yield from judged("apparmor", _apparmor_problems(), "AppArmor does not prevent containers from starting")
     yield from _firewall_findings(ports, has_engine, has_peers)
-    yield from port_findings(ports, _listeners())
+    yield from port_findings(ports, _listeners(ports))
+    yield from _host_findings(ports)
     folders = {_existing(Path(path)) for path in (state_dir, (engine or {}).get("DockerRootDir") or state_dir)}
     spaces = {str(folder): space_of(folder) for folder in sorted(folders)}
     yield from space_findings({folder: space.bytes.free for folder, space in spaces.items()}, has_engine)
@@ -105,6 +108,8 @@ def _firewall_findings(ports: Collection[Port], has_engine: bool, has_peers: boo
     try:
         with closing(Nftables()) as nftables:
             rulesets, published = firewalls(nftables), published_ports(nftables)
+            if problem := table_conflict(nftables):
+                yield Finding("host", Status.ERROR, problem)
         check_table()
     except PyswarmError as error:
         yield Finding("firewall", Status.ERROR, error.message)
@@ -117,14 +122,23 @@ def _firewall_findings(ports: Collection[Port], has_engine: bool, has_peers: boo
         yield from firewall_findings(rulesets, ports, published, has_engine, has_peers)
 
 
-def _listeners() -> Iterator[Listener]:
-    """Yield the processes that listen on ports. The kernel's own sockets, for example VXLAN's, belong to no process."""
-    for found in psutil.net_connections("inet"):
-        is_udp = found.type == socket.SOCK_DGRAM
-        if found.pid and found.laddr and not found.raddr and (is_udp or found.status == psutil.CONN_LISTEN):
-            with suppress(psutil.Error):  # the process has ended
-                command = psutil.Process(found.pid).cmdline()
-                yield Listener(Port("UDP" if is_udp else "TCP", found.laddr.port), found.pid, tuple(command))
+def _host_findings(ports: Collection[Port]) -> Iterator[Finding]:
+    try:
+        devices, problems = vxlan_devices(), conflicts()
+    except (PyswarmError, OSError) as error:
+        yield Finding("host", Status.UNKNOWN, f"cannot list the devices and routes of other programs: {error}")
+        return
+    yield from judged("host", problems, "no other program has pyswarm's names, routes or marks", Status.WARNING)
+    yield from vxlan_findings(ports, devices)
+
+
+def _listeners(ports: Collection[Port]) -> Iterator[Listener]:
+    """Yield the processes that listen on `ports`. The kernel's own sockets, such as VXLAN's, belong to no process."""
+    found = (*listening.sockets(Protocol.TCP), *listening.sockets(Protocol.UDP))
+    wanted = {item: port for item in found if (port := Port(item.binding.protocol.name, item.binding.port)) in ports}
+    for item, owner in listening.owners(wanted).items():
+        if owner.pid:
+            yield Listener(wanted[item], owner.pid, (owner.unit,) if owner.unit else owner.command)
 
 
 def _existing(folder: Path) -> Path:

@@ -20,6 +20,7 @@ OTHER_VALUES = {
     "*.TLSInfo.*": "another cluster's root certificate",
     "*.TLSInfo": "our in-memory nodes have no certificates",
     "*.HeartbeatPeriod": "pyswarm's default is 1 s, Docker's 5 s",
+    "*.vxlanid_list": "pyswarm avoids the ids from 4096, which Swarm and Calico use",
     "*.ContainerID": "another container",
     "*.PID": "another process",
     "tasks.NodeID": "the schedulers choose different nodes",

@@ -81,7 +81,7 @@ def test_program_on_the_vxlan_port_is_reported(host: Namespace, kernel: Kernel) 
     host.ip(f"link add {bridge_name(ID)} type bridge")
     with closing(host.call(udp_server, DATA_PATH_PORT)):
         errors = host.call(kernel.apply, NETWORKS)
-    assert errors[ID].startswith("another program uses the UDP port that overlay networks need: stop that program")
+    assert "uses the UDP port 4789, which overlay networks need: free that port" in errors[ID]
     assert host.call(kernel.apply, NETWORKS) == {}
 
 
@@ -96,7 +96,7 @@ def test_host_subnets_exclude_container_networks(host: Namespace) -> None:
         "office": "10.0.1.5/24",
         "docker0": "172.17.0.1/16",
         "br-0123456789ab": "172.18.0.1/16",
-        "psw1": "10.9.0.1/24",
+        "psw100000000000": "10.9.0.1/24",
     }
     for name, address in links.items():
         host.ip(f"link add {name} type bridge")
@@ -138,7 +138,7 @@ def wait_for_text(cluster: Cluster, command: Sequence[str], text: str) -> None:
     "text",
     [
         "table `inet office` drops forwarded packets",
-        "another program uses the UDP port",
+        "uses the UDP port 4789, which overlay networks need",
     ],
 )
 def test_command_shows_a_problem_of_the_host(cluster: Cluster, command: Sequence[str], text: str) -> None:

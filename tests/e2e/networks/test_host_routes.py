@@ -83,9 +83,18 @@ def test_route_is_reported_but_forbids_no_network(host: Namespace, route: str, r
 
 
 def test_bridges_of_the_engine_are_reported_if_they_are_outside_its_default_pools(host: Namespace) -> None:
-    for name, address in {"docker0": "10.0.0.1/24", "br-0123456789ab": "172.18.0.1/16", "psw1": "10.9.0.1/24"}.items():
+    for name, address in {
+        "docker0": "10.0.0.1/24",
+        "br-0123456789ab": "172.18.0.1/16",
+        "psw100000000000": "10.9.0.1/24",
+    }.items():
         add_bridge(host, name, address)
     assert host.call(host_routes) == ("10.0.0.0/24",)
+
+
+def test_default_bridge_of_the_engine_is_reported_inside_its_default_pools_too(host: Namespace) -> None:
+    add_bridge(host, "docker0", "172.17.0.1/16")
+    assert host.call(host_routes) == ("172.17.0.0/16",)
 
 
 def test_routing_rule_that_takes_the_packets_of_a_network_is_reported(host: Namespace) -> None:
@@ -96,10 +105,10 @@ def test_routing_rule_that_takes_the_packets_of_a_network_is_reported(host: Name
 
     host.ip(f"route add 10.0.0.0/8 {GATEWAY}")
     assert problems() == []
-    host.ip("link add psw1 type bridge")
-    host.ip("address add 10.9.0.1/24 dev psw1")
+    host.ip("link add psw100000000000 type bridge")
+    host.ip("address add 10.9.0.1/24 dev psw100000000000")
     assert problems() == [], "the engine is still creating the bridge"
-    host.ip("link set psw1 up")
+    host.ip("link set psw100000000000 up")
     assert problems() == []
     host.ip("route add 10.0.0.0/8 dev vpn table 52")
     host.ip("rule add priority 5270 lookup 52")

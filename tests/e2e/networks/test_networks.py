@@ -34,16 +34,15 @@ _STATE = (
 )
 _ELEMENTS = re.compile(r"elements = \{([^}]*)\}")
 _REMAINS = """
-docker network create --subnet 10.0.0.0/16 --label io.pyswarm.network=old \
-    --opt com.docker.network.bridge.name=pswold pyswarm-old
-ip link add pvxold type vxlan id 4097 dstport 4789
-ip link set pvxold master pswold up
-ip link add pvxprobe type vxlan id 1 dstport 4789
-ip link add pswgone type bridge
-ip address add 10.0.1.1/24 dev pswgone
-ip link set pswgone up
+docker network create --subnet 10.0.0.0/16 --label io.pyswarm.network=old000000000 \
+    --opt com.docker.network.bridge.name=pswold000000000 pyswarm-old
+ip link add pvxold000000000 type vxlan id 4097 dstport 4789
+ip link set pvxold000000000 master pswold000000000 up
+ip link add pswgone00000000 type bridge
+ip address add 10.0.1.1/24 dev pswgone00000000
+ip link set pswgone00000000 up
 ip route add local 10.0.1.3 dev lo table local proto 140
-nft 'table inet pyswarm { chain forward { type filter hook forward priority 0; drop; }; }'
+nft 'table inet pyswarm { chain from_nodes {}; chain forward { type filter hook forward priority 0; drop; }; }'
 nft 'table inet pyswarm_ports { chain passing { type filter hook forward priority 0; drop; }; }'
 """
 """Creates what a killed daemon of an earlier cluster can leave on a host."""
@@ -138,7 +137,7 @@ def first_connections(cluster: Cluster, *changes: Callable[[], object]) -> set[s
 
 def test_remains_of_an_earlier_cluster_are_removed(back: Cluster) -> None:
     def remains() -> list[str]:
-        return [line for line in state(back.host("w1")) if any(name in line for name in ("old", "gone", "pvxprobe"))]
+        return [line for line in state(back.host("w1")) if any(name in line for name in ("old", "gone"))]
 
     wait_for("the remains are removed", lambda: not remains())
 

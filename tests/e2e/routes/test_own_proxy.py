@@ -88,7 +88,9 @@ def test_program_on_a_host_with_the_routers_port_is_named() -> None:
         cluster.form()
         with port_in_use(cluster.host("m1"), 443):
             output = cluster.pyswarm("m1", "service", "create", "--name=web", ROUTE, *backend_flags(), check=False)
-            assert "m1: port 443 cannot be served: another program" in output
+            assert "m1: port 443 cannot be served: it is kept for python" in output
             for service in (ROUTER_NAME, "web"):
                 assert "port 443 cannot be served" in cluster.pyswarm("m1", "service", "explain", service, check=False)
+        assert "`pyswarm node update --take-port 443 m1`" in output
+        cluster.pyswarm("m1", "node", "update", "--take-port", "443", "m1")
         wait_for_status(cluster.host("m1"), "https://shop.test/")

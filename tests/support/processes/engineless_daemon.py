@@ -5,7 +5,7 @@ No ports are published. PYTHONPATH may select the last release, so this file may
 
 import sys
 from functools import cached_property
-from types import MappingProxyType
+from types import MappingProxyType, SimpleNamespace
 from typing import Any
 
 from core.model import IngressAck, NetworkAck
@@ -29,12 +29,15 @@ class NoRelay:
 
     unserved: tuple[Any, ...] = ()
     dns = use_network = None
+    foreign = SimpleNamespace(refusal=None, listening={})
 
     @cached_property
     def kernel(self) -> Any:
         return KernelPorts("")
 
     def __init__(self, *_: object, **__: object) -> None: ...
+
+    def hand_over(self, numbers: object) -> None: ...
 
     async def start(self) -> None: ...
 

@@ -6,6 +6,7 @@ Managers are real, containers are simulated, and no ports are published.
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -27,9 +28,12 @@ class NoRelay:
 
     unserved: tuple[PortError, ...] = ()
     dns = use_network = None
+    foreign = SimpleNamespace(refusal=None, listening={})
     kernel = KernelPorts("")
 
     def __init__(self, *_: object, **__: object) -> None: ...
+
+    def hand_over(self, numbers: object) -> None: ...
 
     async def start(self) -> None: ...
 

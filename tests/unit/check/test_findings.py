@@ -19,7 +19,9 @@ from pyswarm.tools.check.findings import (
     reply_findings,
     space_findings,
     sync_finding,
+    vxlan_findings,
 )
+from worker.network.foreign_objects import VxlanDevice
 
 ENGINE = {"ServerVersion": "26.1.5+dfsg1", "CgroupVersion": "2", "MemoryLimit": True}
 VXLAN = Port("UDP", 4789)
@@ -82,6 +84,16 @@ def test_port_of_another_program_is_reported(port, command, status, text):
     (finding,) = port_findings(PORTS, [Listener(port, 7, command)])
     assert finding.status is status
     assert text in finding.details
+
+
+def test_vxlan_device_on_the_port_is_named_and_is_an_error_if_it_has_all_ids():
+    devices = [
+        VxlanDevice("calico", 4096, 4789, False),
+        VxlanDevice("ovs", 0, 4789, True),
+        VxlanDevice("far", 0, 9, True),
+    ]
+    found = [(finding.status, finding.details.split()[3]) for finding in vxlan_findings(PORTS, devices)]
+    assert found == [(OK, "calico"), (ERROR, "ovs")]
 
 
 def test_lack_of_inodes_is_reported():

@@ -2,10 +2,9 @@
 
 import os
 import socket
-from pathlib import Path
 
 from core.model import Protocol
-from worker.listeners import Listener, addresses_for, listeners, listeners_of
+from worker.listeners import Listener, addresses_for, listeners_of
 
 
 def test_listening_sockets_are_found_and_connections_are_not():
@@ -14,7 +13,7 @@ def test_listening_sockets_are_found_and_connections_are_not():
         socket.create_server(("::1", 0), family=socket.AF_INET6) as two,
         socket.create_connection(one.getsockname()) as connection,
     ):
-        found = [item for name in ("tcp", "tcp6") for item in listeners(Path(f"/proc/self/net/{name}").read_text())]
+        found = listeners_of(os.getpid())
         assert {Listener(*sock.getsockname()[:2]) for sock in (one, two)} <= set(found)
         assert connection.getsockname()[1] not in {item.port for item in found if item.address == "127.0.0.1"}
 

@@ -25,7 +25,8 @@ class DataPath:
     @property
     def error(self) -> str:
         """Why a join fails: the node's tunnel reaches none of its partners. Empty if it reaches one."""
-        closed = [report.message for report in self.problems if report.code == ReportCode.DATA_PATH and not report.ids]
+        codes = (ReportCode.DATA_PATH, ReportCode.NO_INGRESS)
+        closed = [report.message for report in self.problems if report.code in codes and not report.ids]
         if not (self.is_encrypted and closed):
             return ""
         return f"the node has joined, but completes no handshake, and gets no task until it does: {'; '.join(closed)}"

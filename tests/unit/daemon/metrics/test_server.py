@@ -147,7 +147,9 @@ async def test_port_in_use_is_reported() -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         server = MetricsServer(f"127.0.0.1:{port}", observed())
-        with pytest.raises(FailedPrecondition, match=rf"metrics on 127.0.0.1:{port}.*--metrics-addr"):
+        with pytest.raises(
+            FailedPrecondition, match=rf"metrics on 127.0.0.1:{port}: .*process {os.getpid()}.*--metrics-addr"
+        ):
             await server.start()
         await server.stop()
 

@@ -5,8 +5,21 @@ from dataclasses import replace
 import pytest
 
 from core.ids import is_id
-from core.model import Cluster, Network, Node, NodeDescription, NodeStatus, Subnet
+from core.model import (
+    Cluster,
+    EndpointSpec,
+    HostUse,
+    Network,
+    Node,
+    NodeDescription,
+    NodeStatus,
+    PortConfig,
+    Subnet,
+    UsedPort,
+)
 from manager.allocator import Allocator
+from manager.allocator.networks import FIRST_VNI
+from manager.allocator.ports import FIRST_AUTOMATIC
 from tests.support.memory.stage import Stage
 from tests.unit.manager.allocator.networks import INGRESS, network, put, service, subnets, virtual_ips
 
@@ -66,3 +79,29 @@ def test_ingress_network_is_kept(case: str) -> None:
         put(stage, service("web", ports=1))
     put(stage, host("late", "10.0.0.0/8" if case == "no other subnet" else "10.255.0.0/24"))
     assert (ingress(stage).id, subnets(stage, "ingress")) == ("ingress", ["10.255.0.0/16"])
+
+
+def using(**numbers) -> Node:
+    return Node("shared", description=NodeDescription(host_use=HostUse(**numbers)))
+
+
+def test_stored_networks_keep_their_ids_and_new_ones_avoid_those_of_the_hosts():
+    stage = Stage(Allocator())
+    stage.put(replace(network("old"), vni=4096, subnets=(Subnet("10.0.0.0/24", "10.0.0.1"),)))
+    put(stage, using(vnis=(4096, FIRST_VNI)), network("new"))
+    assert [stage.tx.network(name).vni for name in ("old", "new")] == [4096, FIRST_VNI + 1]
+
+
+@pytest.mark.parametrize(("options", "vni"), [({}, FIRST_VNI + 1), ({"encrypted": ""}, FIRST_VNI)])
+def test_unused_plain_ingress_network_gives_its_id_to_a_new_host(options: dict[str, str], vni: int):
+    stage = Stage(Allocator())
+    put(stage, replace(INGRESS, spec=replace(INGRESS.spec, options=frozendict(options))))
+    put(stage, using(vnis=(FIRST_VNI,)))
+    assert ingress(stage).vni == vni
+
+
+def test_automatic_port_avoids_those_of_the_hosts():
+    stage, web = Stage(Allocator()), service("web")
+    web = replace(web, spec=replace(web.spec, endpoint=EndpointSpec(ports=(PortConfig(target_port=80),))))
+    put(stage, using(ports=(UsedPort(FIRST_AUTOMATIC),)), web)
+    assert [port.published_port for port in stage.service("web").endpoint.ports] == [FIRST_AUTOMATIC + 1]

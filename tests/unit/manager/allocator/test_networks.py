@@ -22,6 +22,7 @@ from core.model import (
     TaskStatus,
 )
 from manager.allocator import Allocator
+from manager.allocator.networks import FIRST_VNI
 from tests.support.memory.stage import Stage
 from tests.unit.manager.allocator.networks import INGRESS, network, put, service, subnets, virtual_ips
 
@@ -60,8 +61,8 @@ def test_network_gets_subnet_gateway_and_vni():
     stage = Stage(Allocator())
     put(stage, network("a"), network("b"))
     a, b = (stage.tx.network(network_id) for network_id in "ab")
-    assert (a.subnets, a.vni) == ((Subnet("10.0.0.0/24", "10.0.0.1"),), 4096)
-    assert (b.subnets, b.vni) == ((Subnet("10.0.1.0/24", "10.0.1.1"),), 4097)
+    assert (a.subnets, a.vni) == ((Subnet("10.0.0.0/24", "10.0.0.1"),), FIRST_VNI)
+    assert (b.subnets, b.vni) == ((Subnet("10.0.1.0/24", "10.0.1.1"),), FIRST_VNI + 1)
 
 
 def test_service_and_its_tasks_get_addresses_in_each_network():
@@ -285,7 +286,7 @@ def test_new_leader_keeps_all_addresses_and_assigns_the_next_ones():
     assert successor.writes() == written
     put(successor, network("c"), *tasks(web, "new"))
     assert (addresses(successor, "new"), subnets(successor, "c")) == (["10.0.0.6/24"], ["10.0.2.0/24"])
-    assert successor.tx.network("c").vni == 4098
+    assert successor.tx.network("c").vni == FIRST_VNI + 2
 
 
 def test_network_marked_as_removed_is_deleted_when_its_last_task_ends():

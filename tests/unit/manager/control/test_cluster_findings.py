@@ -11,8 +11,10 @@ from core.model import (
     NetworkSpec,
     NodeState,
     Placement,
+    PortError,
     Reachability,
 )
+from core.model.network import NetworkError
 from core.model.status import NodeReport, ReportCode
 from manager.diagnosis import Code, Severity, of_service
 from manager.diagnosis.cluster import merged, of_managers, of_objects
@@ -92,6 +94,27 @@ def test_managers_that_endanger_the_quorum_are_findings(reachable, expected):
     states = (Reachability.REACHABLE if is_up else Reachability.UNREACHABLE for is_up in reachable)
     nodes = [replace(make_node(str(n)), manager=ManagerStatus(reachability=state)) for n, state in enumerate(states)]
     assert [(item.subject.kind, item.message) for item in of_managers(nodes)] == expected
+
+
+def test_own_faults_of_a_node_are_not_reported_as_closed_ports():
+    cluster = VolumeCluster()
+    cluster.write(lambda tx: tx.create(Network("back", spec=NetworkSpec("back", options={"encrypted": ""}))))
+    for name in "abc":
+        features = ("overlay", "wireguard")
+        cluster.change_node(name, description=replace(cluster.node(name).description, network_features=features))
+    report(
+        cluster, "a", *(NodeReport(code, "closed", ("b",)) for code in (ReportCode.DATA_PATH, ReportCode.RELAY_PORT))
+    )
+    cluster.change_node("a", unreachable_peers=("b",))
+
+    def texts() -> list[str]:
+        return [f"{item.message}{item.remedy}" for item in of_objects(cluster.store, cluster.now)]
+
+    assert len(texts()) == 3
+    report(cluster, "b", NodeReport(ReportCode.NO_INGRESS, "the id is taken"))
+    errors = (NetworkError("ingress", "the id is taken"),)
+    cluster.change_node("b", network_errors=errors, port_errors=(PortError(7947, "the port is taken"),))
+    assert texts() == ["the port is taken", "the id is taken"]
 
 
 def test_partners_of_a_node_that_reaches_nobody_are_not_blamed():

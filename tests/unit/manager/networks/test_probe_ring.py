@@ -7,6 +7,7 @@ import pytest
 
 from core.model import NetworkPeer, Node, NodeDescription, NodeState, Task
 from core.model.network import PROBES
+from core.model.status import NodeReport, ReportCode
 from core.model.tunnels import WIREGUARD, Tunnel
 from manager.dispatcher.nodes import nat_address
 from tests.support.memory.network_world import INGRESS, World, node, task
@@ -29,6 +30,15 @@ def test_older_nodes_and_nodes_that_are_down_are_not_probed() -> None:
     assert partners(world, "a") == {"c"}
     world.remove(Node, "c")
     assert partners(world, "a") == set()
+
+
+def test_node_without_the_ingress_network_is_not_probed_until_it_has_it() -> None:
+    world, sound = World(INGRESS, probing("a"), probing("b")), probing("b")
+    reports = (NodeReport(ReportCode.NO_INGRESS, "another device has its id"),)
+    assert "a" in world.put(replace(sound, description=replace(sound.description, reports=reports))).nodes
+    assert partners(world, "a") == set()
+    world.put(sound)
+    assert partners(world, "a") == {"b"}
 
 
 def test_encrypted_ingress_network_has_partners_too() -> None:

@@ -8,7 +8,7 @@ from functools import cached_property
 from ipaddress import IPv4Network
 from pathlib import Path
 
-from core.errors import PyswarmError
+from core.errors import FailedPrecondition, PyswarmError
 from core.linux.conntrack import Connections
 from core.linux.filter_tables import FilterTables
 from core.linux.host_changes import HostChanges, Part
@@ -20,13 +20,17 @@ from worker.executor.native.network.forwarding import Forwarding
 from worker.executor.native.network.record import Record
 from worker.network import rtnetlink
 from worker.network.bridges import gateway_command
+from worker.network.foreign_objects import has_foreign_default_bridge, name_conflict
 from worker.network.host_subnets import host_routes, host_subnets, is_engine_bridge
 from worker.network.kernel import link_indexes
 from worker.network.links import AGEING_TIME, query, run_all, run_batch
-from worker.network.plan import BRIDGE_PREFIX, DEFAULT_BRIDGE, DEFAULT_LINK, NodeLink, bridge_name, mtu
+from worker.network.plan import BRIDGE_PREFIX, DEFAULT_BRIDGE, DEFAULT_LINK, NodeLink, bridge_name, is_bridge, mtu
 from worker.network.state import KnownNetwork
 from worker.network.uplink import default_mtu
 from worker.task_errors import TaskError, TemporaryError
+
+_OWN_MAC = "06:"
+"""The beginning of the MAC address of each bridge that this module has created."""
 
 
 class HostNetwork:
@@ -56,6 +60,8 @@ class HostNetwork:
             return subnet
         with self._lock:
             if self._default is None:
+                if has_foreign_default_bridge():
+                    raise FailedPrecondition(name_conflict(DEFAULT_BRIDGE))
                 subnet = _default_subnet()
                 self._repair_default_bridge(subnet)
                 self._apply_rules(subnet)
@@ -122,7 +128,8 @@ class HostNetwork:
     def _remove(self) -> None:
         with self._lock:
             self._default = None
-            if DEFAULT_BRIDGE in link_indexes():
+            links = query("ip", "link", "show", "type", "bridge")
+            if any(link["ifname"] == DEFAULT_BRIDGE and link["address"].startswith(_OWN_MAC) for link in links):
                 run_all([f"link delete {DEFAULT_BRIDGE}"])
             self._table.remove([rules.TABLE])
             self._forwarding.remove()
@@ -176,7 +183,7 @@ def _default_subnet() -> Subnet:
 
 def _add_bridge(name: str, subnets: Sequence[Subnet], size: int) -> None:
     # Without an address and an MTU of its own, a bridge takes those of its ports, which come and go.
-    mac = (b"\x06" + os.urandom(5)).hex(":")
+    mac = _OWN_MAC + os.urandom(5).hex(":")
     creation = f"link add {name} address {mac} type bridge ageing_time {AGEING_TIME}"
     run_all([creation, f"link set {name} mtu {size}", *_address_commands(name, subnets)])
 
@@ -193,8 +200,7 @@ def _has_addresses(name: str, subnets: Iterable[Subnet]) -> bool:
 
 def _remove_bridges(kept: Collection[str]) -> set[str]:
     """Delete the bridges of networks that are not in `kept`. Return the short ids of those that tasks still use."""
-    names = {name for name in link_indexes() if name.startswith(BRIDGE_PREFIX)}
-    names -= {DEFAULT_BRIDGE, *map(bridge_name, kept)}
+    names = {name for name in link_indexes() if is_bridge(name)} - set(map(bridge_name, kept))
     used = names & {port.bridge for port in rtnetlink.bridge_ports() if not port.name.startswith(DEVICE_PREFIX)}
     run_all([f"link delete {name}" for name in names - used])
     return {name.removeprefix(BRIDGE_PREFIX) for name in used}

@@ -9,6 +9,8 @@ lazy from core.model import ImageSpec, TaskSpec
 DOCKER_HUB = "docker.io"
 CLUSTER_REGISTRY = "pyswarm.invalid"
 """The registry in the names of the cluster's own images. No name server resolves it."""
+BUILD_REGISTRY = "pyswarm-build.invalid"
+"""The registry in the name of an image in the engine that has built it."""
 DEFAULT_TAG = "latest"
 PROJECT_PATH = "pyswarm.project-path"
 """The label of images that hold files of a project, not a container's file system."""

@@ -17,6 +17,8 @@ _NAME = re.compile(r"(?=.{1,40}\Z)(?!cache\Z|pyswarm)[a-z0-9]+(?:-[a-z0-9]+)*", 
 _STACK = re.compile(r"[^_./]*")
 ROOT_EXCEPTIONS = ("bind:", "device:", "cap:", "label:pyswarm.", "label:io.pyswarm.", "label:*", "network:host")
 """With an exception that begins like this, deployers may become root on the nodes."""
+BUILD = "build"
+"""The exception with which deployers may build on a node."""
 NAME_RULE = "use up to 40 lower-case letters, digits and single hyphens, and neither `cache` nor `pyswarm...`"
 
 

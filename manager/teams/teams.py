@@ -31,7 +31,7 @@ from manager.state.store import STORED, View
 from manager.teams.takeover import Takeover
 
 _EXCEPTION = re.compile(
-    r"gpus|global|log:journald|(backup|network|secret|device|label):\S+|cap:(?!CAP_)[A-Z_]+|bind:(/|/.*[^/])"
+    r"build|gpus|global|log:journald|(backup|network|secret|device|label):\S+|cap:(?!CAP_)[A-Z_]+|bind:(/|/.*[^/])"
 )
 _MOST_ITEMS = 100
 _MOST_OBSTACLES = 10
@@ -144,7 +144,7 @@ def _check_exceptions(texts: Iterable[str]) -> None:
     for text in texts:
         if not _EXCEPTION.fullmatch(text):
             forms = "backup:TARGET, network:NAME, secret:NAME, bind:/PATH, device:/PATH, cap:NET_ADMIN, label:KEY"
-            raise invalid("exception", text, f"use {forms}, log:journald, gpus or global")
+            raise invalid("exception", text, f"use {forms}, log:journald, build, gpus or global")
 
 
 def _check_quota_and_limits(spec: TeamSpec) -> None:

@@ -2,13 +2,13 @@
 
 import asyncio
 import re
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from typing import Any
 
 import aiohttp
 
-from core.errors import Unavailable
+from core.errors import FailedPrecondition, Unavailable
 from worker.engine.activation import EngineSocket
 from worker.engine.client import Body, EngineClient, Headers, json_lines
 from worker.engine_calls.compatibility import API_VERSION, adapt, number, refuse_ignored_limits
@@ -87,6 +87,17 @@ class LocalEngine:
             with suppress(aiohttp.ClientError):
                 async for line in json_lines(response):
                     yield line
+
+    async def progress(self, path: str, body: Body = None) -> AsyncGenerator[Any]:
+        """Yield the messages in the response to POST `path`, such as a pull. Raise FailedPrecondition for a refusal."""
+        async with self.request("POST", path, None, body=body) as response:
+            try:
+                if response.status != 200:
+                    raise FailedPrecondition((await response.json())["message"])
+                async for message in json_lines(response):
+                    yield message
+            except aiohttp.ClientError:
+                raise EngineGone(self.url) from None
 
     async def is_served(self) -> bool:
         """Return whether the engine seems to run, without connecting to it.

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from core.docker.images import BUILD_ARGUMENTS, CLUSTER_REGISTRY, cluster_reference, split_reference
+from core.docker.images import BUILD_ARGUMENTS, BUILD_REGISTRY, CLUSTER_REGISTRY, cluster_reference, split_reference
 from core.errors import PyswarmError
 from core.settings.labels import IMAGE
 from pyswarm.client.compose.builds import SERVICE_CONTEXT, build_of, built_name, name_part
@@ -33,8 +33,6 @@ from pyswarm.common.builds.recipe import MAIN
 lazy from pyswarm.client.images.building import Building
 
 _TAG = "latest"
-_IN_ENGINE = "pyswarm-build.invalid"
-"""The registry in the name of an image in the engine that has built it."""
 
 
 @dataclass
@@ -155,7 +153,7 @@ def _read_inputs(stack: Stack, name: str, owners: Mapping[str, str]) -> dict[str
             build = build_of(stack, key)
             same = next((each for each in found.values() if each.build == build), None)
             with _failure_of(service_name(name, key)):
-                inputs = same or Inputs(build, built_name(name, key).replace(CLUSTER_REGISTRY, _IN_ENGINE, 1))
+                inputs = same or Inputs(build, built_name(name, key).replace(CLUSTER_REGISTRY, BUILD_REGISTRY, 1))
             if not same:
                 add_bases(key, inputs, (*users, key))
             found[key] = inputs

@@ -10,7 +10,7 @@ from typing import Protocol
 
 from core.docker.images import BUILD_INPUTS
 from core.docker.oci import Descriptor, architecture_name
-from core.errors import FailedPrecondition, PermissionDenied, PyswarmError
+from core.errors import FailedPrecondition, PyswarmError
 from pyswarm.client.connection import Client
 from pyswarm.client.images.builders import Builder, Built, ClientBuilder, NodeBuilder
 from pyswarm.client.images.inputs import Inputs
@@ -131,23 +131,19 @@ class Building:
     @cached_property
     def _builders(self) -> list[Builder]:
         arguments = (self._client, self._reporter.start_progress)
-        is_admin = self._client.is_admin
         own, node = ClientBuilder(*arguments, self._reporter.warn_once), NodeBuilder(*arguments)
         if self._choice == "node":
-            if not is_admin:
-                raise PermissionDenied(
-                    "only admins may build on a node, where builds run as root: use `--builder client`"
-                )
             return [_with_engine(node)]
         try:
             _ = own.architecture
         except FailedPrecondition as error:
-            if self._choice == "client" or not is_admin:
+            if self._choice == "client":
                 raise FailedPrecondition(f"this machine cannot build: {error.message}") from None
             if shutil.which("docker"):
                 self._reporter.info(f"A node builds instead of this machine's Docker: {error.message}")
             return [_with_engine(node)]
-        return [own, node] if self._choice == "auto" and is_admin and node.has_engine else [own]
+        # A deployer's build on a node can do less than its own engine, and may be refused.
+        return [own, node] if self._choice == "auto" and self._client.is_admin and node.has_engine else [own]
 
     @cached_property
     def _nodes(self) -> list[str]:

@@ -12,12 +12,11 @@ from manager.control.admin_calls import AdminsOnly
 from manager.control.for_teams import TeamControl
 from manager.state.store import Store
 from manager.teams.visible import Views
-from pyswarm.daemon.access import logins
+from pyswarm.daemon.access import logins, team_builds
 from pyswarm.daemon.access.logins import SESSIONS, Sessions
 from pyswarm.daemon.access.oidc import OIDC_ROUTES
 from pyswarm.daemon.access.roles import ROLE_OF_HANDLER, TEAM_ROUTES
 from pyswarm.daemon.access.team_handlers import TEAM_CONTROL, WHOLE_ENGINE, WHOLE_NODE, call_command, call_container
-from pyswarm.daemon.access.team_images import Uploads
 from pyswarm.daemon.access.team_node import TeamNode
 from pyswarm.daemon.api.app import Dispatcher, application
 from pyswarm.daemon.api.endpoints import CANCELLED_WITH_CLIENT, ROUTER
@@ -46,7 +45,6 @@ OWN_ROUTES: tuple[Route, ...] = (
 )
 """For every user."""
 _ADVICE = {
-    "/builds": "build on a node: use `--builder client`",
     "/(build|session|grpc)$": "build on a node: let `pyswarm stack deploy` build, or leave `pyswarm connect`",
     "/archive$": "copy files through the engine: use `pyswarm cp`, or `exec -i` with `tar`",
     "/containers/": "use a node's own containers: see `pyswarm stack ps`, and start one with `pyswarm stack run`",
@@ -60,6 +58,7 @@ def make_users_app(node: NodeApi) -> web.Application:
     """Return the application. The caller runs `app[SESSIONS].watch`."""
     engine = LocalEngine(node.engine_url)
     app = application(node, engine, _UsersDispatcher(Scope(node, engine)))
+    app[team_builds.UPLOADS] = {}
     app[COMMANDS] = Commands()
     app[SESSIONS] = Sessions(node)
     app[WHOLE_ENGINE] = engine
@@ -70,12 +69,11 @@ def make_users_app(node: NodeApi) -> web.Application:
 class _UsersDispatcher(Dispatcher):
     def __init__(self, full_scope: Scope) -> None:
         super().__init__(full_scope, is_discovery=False)
-        self._uploads: Uploads = {}
         self._views = Views()
         self._login_router = router_of(LOGIN_ROUTES)
         self._own_router = router_of(OWN_ROUTES)
         self._team_router = router_of(TEAM_ROUTES)
-        self._cancelled_with_client = (*CANCELLED_WITH_CLIENT, call_container, call_command)
+        self._cancelled_with_client = (*CANCELLED_WITH_CLIENT, call_container, call_command, team_builds.build)
 
     async def _find_handler(self, request: web.Request) -> Handler:
         match, scope = await self._authorize(request)
@@ -118,7 +116,7 @@ class _UsersDispatcher(Dispatcher):
         own = TeamControl(control, store, self._views, caller.user_id, caller.rights, least, partial(note, request))
         request[WHOLE_VIEW] = store
         request[TEAM_CONTROL] = own
-        return TeamNode(node, own, caller, self._uploads)
+        return TeamNode(node, own, caller, request.app[team_builds.UPLOADS])
 
 
 def _attempt_of(request: web.Request) -> str:

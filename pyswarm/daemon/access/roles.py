@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from aiohttp.typedefs import Handler
 
 from core.settings.teams import Access
-from pyswarm.daemon.access import team_audit, team_lists
+from pyswarm.daemon.access import team_audit, team_builds, team_lists
 from pyswarm.daemon.access import team_handlers as own
 from pyswarm.daemon.api.endpoints import ROUTES
 from pyswarm.daemon.api.start_endpoints import Route
@@ -131,6 +131,9 @@ _DEPLOYER = (
     "POST /pyswarm/networks/check",
     "POST /pyswarm/routes/check",
     "POST /pyswarm/blobs/missing",
+    "POST /pyswarm/builds",
+    "POST /pyswarm/builds/pieces/missing",
+    "PUT /pyswarm/builds/pieces/{digest}",
     "POST /pyswarm/images",
     "POST /networks/create",
     "POST /pyswarm/port-forward/{ref}",
@@ -148,6 +151,9 @@ _HANDLERS: Mapping[str, Handler] = {
     **dict.fromkeys(_CONTAINER_CALLS, own.call_container),
     **dict.fromkeys(_COMMAND_CALLS, own.call_command),
     "GET /distribution/{ref:.+}/json": own.look_up_image,
+    "POST /pyswarm/builds": team_builds.build,
+    "POST /pyswarm/builds/pieces/missing": team_builds.missing,
+    "PUT /pyswarm/builds/pieces/{digest}": team_builds.upload,
     "POST /pyswarm/images": own.create_image,
     "POST /pyswarm/services/check": own.check_services,
     "POST /pyswarm/networks/check": own.check_network,

@@ -5,7 +5,7 @@ import hashlib
 import os
 import shutil
 import time
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from itertools import accumulate
 from pathlib import Path
@@ -19,7 +19,7 @@ from core.files import make_private_folder, write_all
 from core.memory_files import create_memory_file
 from pyswarm.common.builds.docker import Docker, Output
 from pyswarm.common.builds.listing import MAX_SIZE, parse_listing, write_folder
-from pyswarm.common.builds.recipe import Recipe, Sources
+from pyswarm.common.builds.recipe import MAIN, Recipe, Sources
 from pyswarm.daemon.config import BUILD_PIECES, BUILD_TIMES
 from pyswarm.daemon.node_api import Blobs
 from worker.images.cleaning import PIECE_IN_USE_SECONDS
@@ -30,6 +30,10 @@ _KEPT_SECONDS = 14 * 24 * 3600
 _KEPT_BYTES = 2 * MAX_SIZE
 _RELEASE_SECONDS = 1.0
 """BuildKit records the last use of its cache shortly after the end of a build."""
+
+
+type Confined = Callable[[Path, Output], Awaitable[str]]
+"""Builds an image from a folder, in place of the `docker` command, and returns its id."""
 
 
 class Folder(NamedTuple):
@@ -58,23 +62,34 @@ class NodeBuilds:
         self._engine_url = engine_url
         self._lock = asyncio.Lock()
 
-    async def build(self, job: Job, blobs: Blobs, output: Output) -> tuple[str, list[Descriptor]]:
+    async def build(
+        self, job: Job, blobs: Blobs, output: Output, confined: Confined | None = None
+    ) -> tuple[str, list[Descriptor]]:
         """Build an image, and write its blobs to `blobs`. Return its id and its manifests.
 
-        `output` is called in another thread.
+        `output` may be called in another thread.
         """
         if self._lock.locked():
             output("Waiting for another build on this node")
         async with self._lock:
             inherited = {name: value for name, value in os.environ.items() if name != "DOCKER_CONTEXT"}
             docker = Docker({"HOME": str(Path.home()), **inherited, "DOCKER_HOST": self._engine_url})
-            thread = asyncio.create_task(asyncio.to_thread(self._build, docker, job, blobs, output))
+            begin = time.time()
             try:
-                return await asyncio.shield(thread)
-            except asyncio.CancelledError:
-                docker.cancel()
-                await asyncio.gather(thread, return_exceptions=True)  # the next build uses the same folder
-                raise
+                folders = await _in_thread(docker, lambda: self._write_folders(job))
+                if confined is None:
+                    image_id = await _in_thread(docker, lambda: _build(docker, job, folders, output))
+                else:
+                    image_id = await confined(folders[MAIN], output)
+                if job.known is None or image_id in job.known:
+                    return image_id, []
+                images = await _in_thread(docker, lambda: self._export(docker, image_id, blobs, output))
+                await _keep(images, blobs)
+                return image_id, [image.manifest for image in images]
+            except OSError as error:
+                raise FailedPrecondition(f"cannot write to {self._work}: {error.strerror}") from None
+            finally:
+                await _in_thread(docker, lambda: self._clean_up(begin))
 
     def remove_pieces(self, kept_bytes: int = _KEPT_BYTES) -> None:
         """Remove the pieces that were unused for long, and the oldest above `kept_bytes`."""
@@ -90,29 +105,23 @@ class NodeBuilds:
         self.pieces.discard(newest, now - _KEPT_SECONDS)
         self.pieces.empty_trash()
 
-    def _build(self, docker: Docker, job: Job, blobs: Blobs, output: Output) -> tuple[str, list[Descriptor]]:
+    def _write_folders(self, job: Job) -> dict[str, Path]:
         shutil.rmtree(self._work, ignore_errors=True)
-        with ExitStack() as stack:
-            stack.callback(self.remove_pieces)
-            stack.callback(self.record, time.time())
-            stack.callback(shutil.rmtree, self._work, ignore_errors=True)
-            try:
-                make_private_folder(self._work)
-                folders = {name: self._write(job.tags[0], name, folder) for name, folder in job.folders.items()}
-                secrets = {name: _in_memory(data, stack) for name, data in job.secrets.items()}
-                image_id = docker.build(job.recipe, Sources(folders, secrets), job.tags, output)
-                if job.known is None or image_id in job.known:
-                    return image_id, []
-                images = docker.export(
-                    image_id,
-                    self._work,
-                    lambda digest: blobs.size(digest) if blobs.touch(digest) else None,
-                    lambda text: output(f"image: {text}"),
-                )
-                _keep(images, blobs)
-            except OSError as error:
-                raise FailedPrecondition(f"cannot write to {self._work}: {error.strerror}") from None
-        return image_id, [image.manifest for image in images]
+        make_private_folder(self._work)
+        return {name: self._write(job.tags[0], name, folder) for name, folder in job.folders.items()}
+
+    def _export(self, docker: Docker, image_id: str, blobs: Blobs, output: Output) -> list[SavedImage]:
+        return docker.export(
+            image_id,
+            self._work,
+            lambda digest: blobs.size(digest) if blobs.touch(digest) else None,
+            lambda text: output(f"image: {text}"),
+        )
+
+    def _clean_up(self, begin: float) -> None:
+        shutil.rmtree(self._work, ignore_errors=True)
+        self.record(begin)
+        self.remove_pieces()
 
     def record(self, begin: float) -> None:
         """Record that a build has run until now, so that the node's clean-up recognises its cache in the engine."""
@@ -123,11 +132,30 @@ class NodeBuilds:
     def _write(self, tag: str, name: str, folder: Folder) -> Path:
         # BuildKit reads only the changed files of a path that it has read before.
         path = self._work / hashlib.sha256(f"{tag} {name}".encode()).hexdigest()[:16]
+        if sum(self.pieces.size(digest) or 0 for digest in folder.listing) > MAX_PIECE:  # it is read into memory
+            raise FailedPrecondition("the listing of the build's folder is too large")
         write_folder(path, parse_listing(b"".join(self._chunks(folder.listing))), self._chunks(folder.data))
         return path
 
     def _chunks(self, digests: Iterable[str]) -> Iterator[bytes]:
         return (chunk for digest in digests for chunk in self.pieces.chunks(digest))
+
+
+async def _in_thread[T](docker: Docker, function: Callable[[], T]) -> T:
+    """Run the function in a thread. A cancellation ends its `docker` command, and waits for the thread."""
+    thread = asyncio.create_task(asyncio.to_thread(function))
+    try:
+        return await asyncio.shield(thread)
+    except asyncio.CancelledError:
+        docker.cancel()
+        await asyncio.gather(thread, return_exceptions=True)  # the next build uses the same folder
+        raise
+
+
+def _build(docker: Docker, job: Job, folders: Mapping[str, Path], output: Output) -> str:
+    with ExitStack() as stack:
+        secrets = {name: _in_memory(data, stack) for name, data in job.secrets.items()}
+        return docker.build(job.recipe, Sources(folders, secrets), job.tags, output)
 
 
 def _in_memory(secret: bytes, stack: ExitStack) -> Path:
@@ -138,10 +166,13 @@ def _in_memory(secret: bytes, stack: ExitStack) -> Path:
     return Path(f"/proc/{os.getpid()}/fd/{descriptor}")
 
 
-def _keep(images: Iterable[SavedImage], blobs: Blobs) -> None:
+async def _keep(images: Iterable[SavedImage], blobs: Blobs) -> None:
     paths = {digest: path for image in images for digest, path in image.blobs.items()}
     for digest in [digest for digest in paths if not blobs.touch(digest)]:
-        with paths[digest].open("rb") as file, blobs.writer(digest, MAX_BLOB) as writer:
-            while chunk := file.read(CHUNK):
-                writer.write(chunk)
-            writer.commit()
+        await blobs.write(digest, chunks_of(paths[digest]), MAX_BLOB)
+
+
+async def chunks_of(path: Path) -> AsyncIterator[bytes]:
+    with await asyncio.to_thread(path.open, "rb") as file:
+        while chunk := await asyncio.to_thread(file.read, CHUNK):
+            yield chunk

@@ -41,7 +41,8 @@ MARKER = "marker"
 ROUTES = {f"{method} {path}".replace("{id}", "{ref}") for method, path, _ in endpoints.ROUTES}
 ADMINS_ONLY = re.compile(
     r"\S+ /swarm/.*|(POST|DELETE) /nodes.*"
-    r"|\S+ /pyswarm/(nodes|backup|restore|recovery|reconnect|notifiers|users|builds)(/.*)?"
+    r"|\S+ /pyswarm/(nodes|backup|restore|recovery|reconnect|notifiers|users)(/.*)?"
+    r"|POST /pyswarm/builds/local|DELETE /pyswarm/builds/pieces"
     r"|(POST|DELETE) /pyswarm/(teams|gateway|backup-targets|router|paths|certificates/\{ref\})(/.*)?"
     r"|POST \S+/(prune|adopt|forget|connect|disconnect)|GET /pyswarm/hazards/leave"
 )
@@ -87,7 +88,7 @@ async def test_all_routes_refuse_lower_roles(gateway: RunningGateway, engine, pr
             assert (await call(nobody, method, path, {}))[0] == 401, route
             for role, session in sessions.items():
                 status, text = await call(session, method, path, {"Driver": "overlay"})
-                is_refused = status == 403 and "none of your teams" not in text
+                is_refused = status == 403 and not re.search("none of your teams|--allow build", text)
                 assert (is_refused, status != 500) == (role < ROLES.get(route, Access.ADMIN), True), (role, route, text)
     assert [request for request in engine.asked if "_ping" not in request and "distribution" not in request] == []
 

@@ -13,10 +13,11 @@ from pyswarm.common import api
 from pyswarm.common.builds.recipe import MAIN, Recipe
 from pyswarm.common.http import JSON, as_json, json_response, read_body
 from pyswarm.daemon.api.handlers.blobs import read_digests, receive_blob
-from pyswarm.daemon.api.node_builds import MAX_PIECE, Folder, Job, NodeBuilds
+from pyswarm.daemon.api.node_builds import MAX_PIECE, Confined, Folder, Job, NodeBuilds
 from pyswarm.daemon.http.audit import record
 from pyswarm.daemon.http.request import control, node_of
 from pyswarm.daemon.http.response import done
+from pyswarm.daemon.node_api import Blobs, NodeApi
 from pyswarm.daemon.wire.fields import Fields
 
 _LONGEST_BUILD = 24 * 3600
@@ -24,14 +25,22 @@ _LONGEST_BUILD = 24 * 3600
 
 async def missing(request: web.Request) -> web.Response:
     """Return in `Missing` those of `Digests` that this node lacks."""
-    pieces, digests = _builds(request).pieces, read_digests(await read_body(request))
+    return await missing_in(request, _builds(request).pieces)
+
+
+async def missing_in(request: web.Request, pieces: Blobs) -> web.Response:
+    digests = read_digests(await read_body(request))
     found = await asyncio.to_thread(lambda: [digest for digest in digests if not pieces.touch(digest)])
     return json_response(api.MissingBlobs(Missing=found))
 
 
 async def upload(request: web.Request) -> web.Response:
     """Store the body as a piece, in the same way as a blob. Unused pieces are removed after two weeks."""
-    await receive_blob(request, _builds(request).pieces, MAX_PIECE)
+    return await upload_to(request, _builds(request).pieces)
+
+
+async def upload_to(request: web.Request, pieces: Blobs) -> web.Response:
+    await receive_blob(request, pieces, MAX_PIECE)
     return done(201)
 
 
@@ -55,8 +64,15 @@ async def build(request: web.Request) -> web.StreamResponse:
 
     Each line of the response is a JSON object with a line of `Output`. The last has an `Error`, or the image's `ID` and
     its `Manifests`. Closing the connection ends the build. `pyswarm/client/images/builders.py` writes the body.
+    A deployer's build is [confined](images.md#builds-of-deployers).
     """
-    builds, job = _builds(request), _read_job(Fields(await read_body(request)))
+    return await respond(request, _builds(request), read_job(Fields(await read_body(request))))
+
+
+async def respond(
+    request: web.Request, builds: NodeBuilds, job: Job, confined: Confined | None = None
+) -> web.StreamResponse:
+    """Run the build, and send its output."""
     blobs, loop = node_of(request).images().store, asyncio.get_running_loop()
     response = web.StreamResponse(headers=JSON)
     record(request, response.status)
@@ -68,7 +84,7 @@ async def build(request: web.Request) -> web.StreamResponse:
 
     async def run() -> None:
         try:
-            image_id, manifests = await builds.build(job, blobs, output)
+            image_id, manifests = await builds.build(job, blobs, output, confined)
             messages.put_nowait({"ID": image_id, "Manifests": manifests})
         except PyswarmError as error:
             messages.put_nowait({"Error": error.message})
@@ -86,7 +102,11 @@ async def build(request: web.Request) -> web.StreamResponse:
 
 def _builds(request: web.Request) -> NodeBuilds:
     control(request)  # refuses the request on a worker
-    return _builds_in(node_of(request).build_folder, node_of(request).engine_url)
+    return builds_of(node_of(request))
+
+
+def builds_of(node: NodeApi) -> NodeBuilds:
+    return _builds_in(node.build_folder, node.engine_url)
 
 
 @cache
@@ -94,7 +114,7 @@ def _builds_in(folder: Path, engine_url: str) -> NodeBuilds:
     return NodeBuilds(folder, engine_url)
 
 
-def _read_job(fields: Fields) -> Job:
+def read_job(fields: Fields) -> Job:
     recipe = Recipe(
         dockerfile=fields.text("Dockerfile"),
         dockerfile_name=fields.text("DockerfileName"),

@@ -67,7 +67,7 @@ def read_steps(text: str) -> list[Step]:
     return steps
 
 
-def guide_example(text: str, guide: str = "ci") -> str:
+def guide_example(text: str, guide: str = "ci-over-ssh") -> str:
     """Return the page's only example that contains `text`."""
     page = (DOCS / f"guides/{guide}.md").read_text()
     examples = map(dedent, re.findall(r"(?:^    .*\n)(?:(?:^    .*)?\n)*", page, re.MULTILINE))

@@ -1,4 +1,4 @@
-"""Runs the CI pipelines in docs/guides/ci.md and teams.md, with the compose files on these pages."""
+"""Runs the CI pipelines in docs/guides/ci.md, ci-over-ssh.md and teams.md."""
 
 import asyncio
 import os
@@ -12,6 +12,7 @@ from textwrap import dedent
 import aiohttp
 import pytest
 import yaml
+from aiohttp import web
 
 from core.model import Router, RouterSpec
 from core.settings.service import settings_of
@@ -19,6 +20,7 @@ from pyswarm.daemon.node_api import InitRequest
 from tests.support.fakes.fake_node import FakeNode
 from tests.support.gateway import gateway_for
 from tests.support.manual import guide_example
+from tests.support.pipelines import PROVIDERS, claims_of, script_of
 from tests.support.servers.oidc import signing_issuer
 
 
@@ -48,7 +50,7 @@ async def run_job(script: str, folder: Path, environment: Mapping[str, str]) -> 
     return output
 
 
-@pytest.mark.parametrize("guide", ["ci", "teams"])
+@pytest.mark.parametrize("guide", ["ci-over-ssh", "teams"])
 def test_gitlab_deploys_only_main_in_order_and_blocks_no_merge(guide: str) -> None:
     pipeline = yaml.safe_load(guide_example("script:", guide))
     assert "environment" in pipeline["deploy"], "GitLab drops only outdated jobs that have one"
@@ -111,3 +113,39 @@ async def test_pipeline_of_a_team_deploys_main_and_previews(node: FakeNode, clus
         assert await hosts_after("deploy", "main") == production
         assert await hosts_after("preview", "feature") == production | {"shop-pr-7_web": "pr-7.preview.example.com"}
         assert await hosts_after("stop", "feature") == production
+
+
+@pytest.mark.parametrize("provider", PROVIDERS)
+async def test_push_deploys_staging_and_only_its_tag_promotes(node, cluster, engine, pyswarm, tmp_path, provider: str):
+    async with gateway_for(node) as gateway, signing_issuer() as issuer:
+        await pyswarm("update", "--release-policy=safe")
+        await gateway.add_team("shop", stacks=("shop", "shop-staging"))
+        for ref_type, claims in claims_of(provider).items():
+            flags = (f"--claim={claim}" for claim in claims)
+            await pyswarm("user", "add", ref_type, "--grant=deployer:shop", f"--issuer={issuer.url}", *flags)
+
+        async def run(ref: str, version: int) -> None:
+            ref_type = "tag" if "/tags/" in ref else "branch"
+            claims = {"repository_id": "42", "ref": ref}
+            if provider == "GitLab":
+                claims = {"project_id": "42", "ref_path": ref, "ref_protected": "true"}
+
+            async def issue(request: web.Request) -> web.Response:
+                token = issuer.token(request.query["audience"], ref_type=ref_type, **claims)
+                return web.json_response({"value": token})
+
+            issuer.handlers["/job"] = issue
+            job = {"ACTIONS_ID_TOKEN_REQUEST_URL": f"{issuer.url}/job?run=1", "ACTIONS_ID_TOKEN_REQUEST_TOKEN": ref}
+            if provider == "GitLab":
+                token = issuer.token(str(gateway.link), ref_type=ref_type, **claims)
+                job = {"PYSWARM_ID_TOKEN": token, "CI_JOB_TOKEN": ref}
+            engine.responses[f"/distribution/app:{version}/json"] = {"Descriptor": {"digest": f"sha256:{version:064}"}}
+            (tmp_path / "compose.yml").write_text(f"services: {{web: {{image: 'app:{version}'}}}}")
+            await run_job(script_of(provider, ref_type), tmp_path, {"CLUSTER": gateway.link.text, **job})
+
+        await run("refs/heads/main", 1)
+        with pytest.raises(AssertionError, match="~ service shop-staging_web"):
+            await run("refs/tags/v2", 2)
+        assert cluster.store.service_by_name("shop_web") is None
+        await run("refs/tags/v1", 1)
+        assert cluster.store.service_by_name("shop_web").spec.task.container.image == f"app:1@sha256:{1:064}"

@@ -27,12 +27,22 @@ from tests.support.system.ssh import Laptop
 pytestmark = [pytest.mark.lab, pytest.mark.release, pytest.mark.timeout(1800)]
 
 GUIDES = (
-    *("first-application", "deploy", "settings", "ci", "scheduled-jobs", "firewalls-and-cdns", "monitoring"),
+    *("first-application", "deploy", "settings", "ci-over-ssh", "scheduled-jobs", "firewalls-and-cdns", "monitoring"),
     *("front-end-and-api", "unattended", "servers", "recovery", "checklist", "teams", "troubleshooting"),
 )
 FAILOVER = ("failover", "failover-repairs")
 """These continue the first guide, and replace the database that the others need."""
-TESTED_ELSEWHERE = ("several-places", "uploads", "logs", "patched-images", "tunnel", "sign-on", "wildcard", "programs")
+TESTED_ELSEWHERE = (
+    "ci",
+    "several-places",
+    "uploads",
+    "logs",
+    "patched-images",
+    "tunnel",
+    "sign-on",
+    "wildcard",
+    "programs",
+)
 REPAIRED = ("m1", "m2", "w1")
 PATRONI = str(Path(__file__).parents[1] / "failover" / "patroni-base")
 # pyswarm does not read the rules of this hook, just as it cannot read those of a provider.
@@ -81,7 +91,7 @@ class LabReader(Reader):
                 "When a release fails": partial(version, "3"),
                 "Go back": partial(version, "4"),
             },
-            "ci": {"Give the pipeline access": partial(version, "5")},
+            "ci-over-ssh": {"Give the pipeline access": partial(version, "5")},
             "firewalls-and-cdns": {
                 "Open the ports": partial(self._run_nft, CLOSED_PORT),
                 "Check them": partial(self._run_nft, "delete table ip provider"),

@@ -9,8 +9,9 @@ from dataclasses import replace
 from random import Random
 
 from core import codec
-from core.clock import Clock, SteadyClock
-from core.errors import FailedPrecondition, Removed
+from core.clock import SECOND, Clock, SteadyClock
+from core.epochs import Epoch
+from core.errors import FailedPrecondition, Removed, Superseded
 from core.faults import keep_all_running, keep_running
 from core.model import (
     Availability,
@@ -26,7 +27,7 @@ from core.model import (
 )
 from core.model.router_messages import RouterProxy
 from core.model.status import LINK_FAULTS, HostUse
-from core.timing import AgentTiming, Timeouts
+from core.timing import NODE_GRACE_PERIOD, AgentTiming, Timeouts
 from proto import dispatcher_pb2 as pb
 from proto.streams_pb2 import StreamInvitation
 from worker.database import Database
@@ -45,6 +46,7 @@ from worker.network import Networks, NoNetworks
 from worker.node_watch import MeasureOverloads, NodeWatch
 from worker.session.connections import TOLERANCE
 from worker.session.keeper import SessionKeeper
+from worker.session.known_epoch import KnownEpoch
 from worker.session.managers import ManagerList
 from worker.session.session import Session
 from worker.session.standby import Standbys
@@ -106,6 +108,7 @@ class Agent:
         machine_id: str = "",
         timeout_factor: int = 1,
         first_standby_check: float = 1.0,
+        known_epoch: KnownEpoch | None = None,
     ) -> None:
         self.addr = addr
         self.data_path_addr = data_path_addr
@@ -141,6 +144,8 @@ class Agent:
         self.describe_again = self._node.check_now
         self._keeper = SessionKeeper(self._managers, rng, self._hold_session, timeout_factor, on_clone)
         self._standbys = Standbys(connect, self._registration, self._keeper.switch_to, rng, first_standby_check)
+        self._known_epoch = known_epoch or KnownEpoch()
+        self._stop_timer: asyncio.TimerHandle | None = None
         self._keeping: asyncio.Task[None] | None = None
         self._session: Session | None = None
         self._connected = False
@@ -184,7 +189,7 @@ class Agent:
     @property
     def removal(self) -> str:
         """The managers' message that this node was removed from the cluster; else empty."""
-        return self._keeper.removal
+        return self._known_epoch.removal or self._keeper.removal
 
     @property
     def is_clone(self) -> bool:
@@ -227,7 +232,9 @@ class Agent:
             async with asyncio.TaskGroup() as group:
                 group.create_task(keep_all_running(parts))
                 self._keeping = group.create_task(keep_all_running(sessions))
+                self.follow_epoch()
         finally:
+            self._cancel_stop()
             if self._streams is not None:
                 await self._streams.close()
             await self._worker.close()
@@ -252,6 +259,24 @@ class Agent:
         self._standbys.close()
         if self._session is not None and self._connected:
             self._session.send_certificate(self._held())
+
+    def follow_epoch(self) -> None:
+        """If a recovery has replaced this node's cluster, join the new one or stop: it runs the same services."""
+        if not self._known_epoch.is_superseded or self._keeping is None:
+            return
+        if self._known_epoch.is_manager():
+            self._keeping.cancel()
+            self.reconnect()  # ends the session at once, so that no further task arrives
+            self._stop_tasks()
+            return
+        self.set_managers([*self._known_epoch.epoch.managers, *self.managers])
+        if self._stop_timer is None:
+            self._stop_timer = asyncio.get_running_loop().call_later(NODE_GRACE_PERIOD / SECOND, self._stop_tasks)
+
+    def _cancel_stop(self) -> None:
+        if self._stop_timer is not None:
+            self._stop_timer.cancel()
+            self._stop_timer = None
 
     def set_managers(self, addrs: Sequence[str]) -> None:
         if self._managers.replace(addrs):
@@ -280,12 +305,23 @@ class Agent:
             self._session = Session(dispatcher, self, self._followers, self._reporter, timing, self._heartbeat)
             try:
                 await self._session.run(self._registration(), timeouts.connection)
-            except Removed:
+            except Superseded as error:
+                self._learn(error.epoch)
+                raise
+            except Removed as error:
+                if not self._connected and error.epoch.number < self._known_epoch.epoch.number:
+                    raise Superseded(self._known_epoch.epoch) from None
+                self._learn(error.epoch)
                 self._stop_tasks()
                 raise
             finally:
                 self._session = None
                 self._connected = False
+
+    def _learn(self, epoch: Epoch) -> None:
+        """Take an epoch from a refusal. On a manager's node, the manager decides, because it knows whom to believe."""
+        if not self._known_epoch.is_manager() and self._known_epoch.supersede(epoch):
+            self.follow_epoch()
 
     def _stop_tasks(self) -> None:
         """Stop all tasks, and keep their containers. The cluster has replaced them, maybe with restored data."""
@@ -311,7 +347,11 @@ class Agent:
 
     # The next methods implement `worker.session.session.Handler`.
 
-    def on_welcome(self, term: int, has_other_version: bool) -> None:
+    def on_welcome(self, term: int, has_other_version: bool, epoch: int) -> None:
+        if epoch < self._known_epoch.epoch.number:
+            raise Superseded(self._known_epoch.epoch)
+        self._known_epoch.enter(epoch)
+        self._cancel_stop()
         self._leader_has_other_version = has_other_version
         self._standbys.term = 0 if has_other_version else term
         self._connected = True

@@ -3,15 +3,15 @@
 Call the functions only while no manager runs on this node. They block the calling thread.
 """
 
-from collections.abc import Callable, Mapping, Sequence, Set
+from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from dataclasses import replace
-from functools import partial
 from itertools import accumulate
 from pathlib import Path
 from typing import BinaryIO
 
 from core.codec import encode
 from core.errors import FailedPrecondition
+from core.host_port import HostPort, parse_host_port
 from core.ids import new_id
 from core.model import (
     Availability,
@@ -33,6 +33,7 @@ from core.model import (
     User,
     Volume,
 )
+from core.model.cluster import FormerManager
 from core.settings.labels import TRIAL
 from core.settings.volumes import BACKUP, STANDBY
 from identity.credentials import Credentials
@@ -40,6 +41,7 @@ from identity.keys import new_key_and_csr
 from identity.model import NodeIdentity
 from manager.ca import first_manager, rotate_tokens, with_removed_node
 from manager.releases.restored import delete_unfinished_tasks, repeat_migrations
+from manager.rules.epochs import with_new_epoch
 from manager.rules.nodes import hostname_of
 from manager.rules.releases import newest_release
 from manager.state.backup import BlobData, read_copy
@@ -54,26 +56,45 @@ from manager.transactions.nodes import forget_node
 from manager.transactions.secrets_and_configs import add_version
 from manager.transactions.superseding import set_expiry
 from manager.workloads.cron_runs import restored
-from raft import MAX_COMMAND, create_from_copy, force_new_cluster
+from raft import MAX_COMMAND, create_from_copy, force_new_cluster, voters
 
 _MOST_LABELS = MAX_COMMAND // 4
 """In bytes. The cluster's object, which keeps the labels of former nodes, must fit into one Raft entry."""
 
 
 def remove_other_managers(
-    folder: Path, addr: str, identity: NodeIdentity, now: int, log_keys: Sequence[bytes] = (b"",)
+    folder: Path, addr: str, identity: NodeIdentity, now: int, log_keys: Sequence[bytes] = (b"",), known_epoch: int = 0
 ) -> None:
     """Remove all other managers from the cluster whose log is in `folder`. The change is atomic.
 
-    One of `log_keys` must open the log. Raises FailedPrecondition if the log cannot be used.
+    The new epoch comes after `known_epoch`. One of `log_keys` must open the log. Raises FailedPrecondition if the log
+    cannot be used.
     """
-    store = Store()
+    store, own_id = Store(), identity.node_id
+    addresses = with_log_key(log_keys, lambda key: voters(folder, identity, key)).values()
+
+    def decide(tx: Transaction) -> None:
+        lost = [manager for manager in managers_of(tx, addr, addresses) if manager.id != own_id]
+        without_other_managers(tx, own_id, now)
+        tx.update(with_new_epoch(_cluster(tx), own_id, lost, max(now, known_epoch + 1)))
 
     def last_changes() -> list[bytes]:
-        changes = _changes(store, lambda tx: without_other_managers(tx, identity.node_id, now))
+        changes = _changes(store, decide)
         return [encode_entry(part, now, store.spec) for part in split_changes(changes, MAX_COMMAND, store.spec)]
 
     with_log_key(log_keys, lambda key: force_new_cluster(folder, addr, identity, store, last_changes, key))
+
+
+def managers_of(view: View, own_addr: str, addresses: Iterable[str] = ()) -> list[FormerManager]:
+    """Return the managers. The store lacks their ports, so these come from `addresses`, or else from `own_addr`."""
+    ports = {address.host: address.port for address in map(parse_host_port, addresses)}
+    own_port = parse_host_port(own_addr).port
+
+    def address_of(host: str) -> str:
+        return str(HostPort(host, ports.get(host, own_port))) if host else ""
+
+    managers = (node for node in view.nodes() if node.role is Role.MANAGER)
+    return [FormerManager(node.id, hostname_of(node), address_of(node.status.addr)) for node in managers]
 
 
 def without_other_managers(tx: Transaction, own_id: str, now: int) -> None:
@@ -95,17 +116,8 @@ def without_other_managers(tx: Transaction, own_id: str, now: int) -> None:
         tx.update(replace(own, role=Role.MANAGER, spec=replace(own.spec, role=Role.MANAGER)))
 
 
-def restore(
-    file: BinaryIO,
-    passphrase: str,
-    folder: Path,
-    addr: str,
-    host: str,
-    now: int,
-    read_spec: ReadSpec,
-    keep_blob: Callable[[BlobData], None] = lambda _: None,
-) -> Credentials:
-    """Create the log of a new first manager from a backup. `folder` must not exist. `addr` is host:port.
+def read_backup(file: BinaryIO, passphrase: str, keep_blob: Callable[[BlobData], None]) -> tuple[Store, set[str]]:
+    """Return the backup's store, and the digests of its blobs.
 
     `keep_blob` must store a blob of an image on this node. Raises OSError, and the errors of `read_copy`.
     """
@@ -115,7 +127,7 @@ def restore(
         keep_blob(data)
         digests.add(data.blob.digest)
 
-    return start_from(read_copy(file, passphrase, keep), digests, folder, addr, host, now, read_spec)
+    return read_copy(file, passphrase, keep), digests
 
 
 def start_from(
@@ -127,12 +139,22 @@ def start_from(
     now: int,
     read_spec: ReadSpec,
     adapt: Callable[[Transaction], None] = lambda tx: None,
+    old_addresses: Iterable[str] = (),
 ) -> Credentials:
-    """Like `restore`, with a backup's store and the digests of this node's blobs. `adapt` changes the state."""
+    """Create the log of a new first manager from a backup's store. `folder` must not exist. `addr` is host:port.
+
+    `blobs` are the digests of this node's blobs. `adapt` changes the state. `old_addresses` are those of the backup's
+    managers, if they are known. Raises OSError.
+    """
     key, csr = new_key_and_csr()
     node, issued = first_manager(_cluster(store), new_id(), csr, Availability.ACTIVE, now)
     node = replace(node, status=NodeStatus(addr=host))
-    replace_nodes = partial(with_first_node, first=node, now=now, blobs=blobs)
+
+    def replace_nodes(tx: Transaction) -> None:
+        lost = managers_of(tx, addr, old_addresses)
+        with_first_node(tx, node, now, blobs)
+        tx.update(with_new_epoch(_cluster(tx), node.id, lost, now))
+
     steps: list[Step] = [*migration_steps(store, now, read_spec), replace_nodes, adapt]
     for decide in steps:
         if changes := _changes(store, decide):
@@ -209,11 +231,11 @@ def recover(
             tx.update(awaiting_restore(volume, volumes[volume.spec.name], now))
     repeat_migrations(tx)
     if is_trial:
-        _make_passive(tx)
+        make_passive(tx)
 
 
-def _make_passive(tx: Transaction) -> None:
-    """Remove all that would start tasks, order certificates, send messages or write to a target.
+def make_passive(tx: Transaction) -> None:
+    """Remove all that would start tasks, order certificates, send messages, write to a target or stop the cluster.
 
     The volumes get new ids. Otherwise, the real cluster could later take the trial's copies for its own data.
     """
@@ -226,7 +248,7 @@ def _make_passive(tx: Transaction) -> None:
         tx.create(replace(volume, id=new_id(), spec=replace(volume.spec, labels=frozendict(labels))))
     cluster = _cluster(tx)
     spec = replace(cluster.spec, backup="", backup_check=0, labels=cluster.spec.labels | {TRIAL: "true"})
-    tx.update(replace(cluster, spec=spec))
+    tx.update(replace(cluster, spec=spec, epoch=0, founder="", former_managers=()))
 
 
 def _cluster(view: View) -> Cluster:

@@ -131,6 +131,7 @@ class RestoreRequest:
     listen_addr: str = ""
     advertise_addr: str = ""
     passphrase: str = field(default="", repr=False)
+    is_trial: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -34,7 +34,10 @@ log = logger("worker.session")
 class Handler(Protocol):
     """The `on_` methods must not block the event loop."""
 
-    def on_welcome(self, term: int, has_other_version: bool) -> None: ...
+    def on_welcome(self, term: int, has_other_version: bool, epoch: int) -> None:
+        """Raises Superseded if the leader is of an earlier epoch."""
+        ...
+
     def on_info(self, info: pb.SessionInfo, timing: AgentTiming) -> None: ...
     def on_secrets_and_configs(
         self, complete: bool, items: list[SecretOrConfig], removed: list[SecretOrConfigKey]
@@ -167,10 +170,10 @@ class Session:
         if message.WhichOneof("body") != "welcome":
             raise FailedPrecondition("the manager did not accept the session in its first message")
         self._has_other_version = not message.welcome.has_same_version
+        self._handler.on_welcome(message.welcome.term, self._has_other_version, message.welcome.epoch)
         if not self._has_other_version:
             self._logs = LogPublisher(self._dispatcher, message.welcome.session_id, self._handler.controller)
             self._receivers = {key: item for each in self._followers for key, item in each.open(self._outbox).items()}
-        self._handler.on_welcome(message.welcome.term, self._has_other_version)
         self._handle_info(message.welcome.info)
 
     def _handle(self, message: pb.DispatcherMessage) -> None:

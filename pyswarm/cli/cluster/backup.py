@@ -81,16 +81,19 @@ def backup(client: Client, file: Path | None, passphrase_file: str, force: bool,
 
 @command(
     "restore",
-    "Start a cluster from the backup FILE, with this node as its only manager. Stop all managers of the old cluster "
-    "first; otherwise, two clusters run.",
+    "Start a cluster from the backup FILE, with this node as its only manager. It refuses while a manager of the "
+    "old cluster answers. One that returns later is stopped, with its nodes' tasks.",
 )
 @click.argument("file", type=click.Path(path_type=Path))
 @passphrase_option
 @advertise_option
 @listen_option
+@click.option("--trial", is_flag=True, help="Only test the backup: start no service, and leave the old cluster alone.")
 @click.pass_obj
-def restore(client: Client, file: Path, passphrase_file: str, advertise_addr: str, listen_addr: str) -> None:
-    query = {"advertiseAddr": advertise_addr, "listenAddr": listen_addr}
+def restore(
+    client: Client, file: Path, passphrase_file: str, advertise_addr: str, listen_addr: str, trial: bool
+) -> None:
+    query = {"advertiseAddr": advertise_addr, "listenAddr": listen_addr, "trial": trial}
     try:
         opened = file.open("rb")
     except OSError as error:
@@ -107,6 +110,9 @@ def restore(client: Client, file: Path, passphrase_file: str, advertise_addr: st
             opened.seek(0)
             node_id = client.upload("/pyswarm/restore", opened, query, _headers(_BYTE_ORDER_MARK + passphrase))
     click.echo(f"Swarm restored: current node ({node_id}) is now its only manager.")
+    if trial:
+        click.echo("This trial has no services. To end it, run `pyswarm leave --force` here.")
+        return
     click.echo("Join tokens from before the restore are no longer valid.")
     click.echo(f"{LOST_TOKENS}\n")
     print_how_to_join(client)

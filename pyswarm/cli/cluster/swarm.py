@@ -17,6 +17,7 @@ from core.errors import PyswarmError
 from core.executors import executor_of
 from core.model import tunnels
 from core.ports import JOINING_OFFSET, RELAY_PORT
+from core.words import pluralize
 from pyswarm.cli.cluster.encryption import choose_encryption, convert_networks
 from pyswarm.cli.cluster.options import (
     advertise_option,
@@ -46,6 +47,7 @@ from pyswarm.client.hazards import check_change, check_leaving
 from pyswarm.client.inputs.fields import comma_separated
 from pyswarm.client.inputs.files import read_line
 from pyswarm.client.lookups import manager_address
+from pyswarm.client.volumes import VOLUMES
 from pyswarm.common import api
 from pyswarm.common.json_objects import omit_none
 lazy from pyswarm.cli.cluster.hosts import init_through_ssh
@@ -173,10 +175,30 @@ def init(
         },
     )
     click.echo(f"Swarm initialized: current node ({node_id}) is now a manager.\n")
+    if force_new_cluster:
+        _print_lost_managers(client)
     print_how_to_join(client)
     if autolock:
         print_unlock_key(client)
-    _print_next_steps(client)
+    if not force_new_cluster:
+        _print_next_steps(client)
+
+
+def _print_lost_managers(client: Client) -> None:
+    """Print the managers that a forced new cluster has removed, and the volumes that they held."""
+    lost = client.get("/swarm").get("LostManagers", {})
+    if not lost:
+        return
+    volumes = client.get(VOLUMES)
+    lines = ["These managers were removed from the cluster:"]
+    for node_id, hostname in sorted(lost.items(), key=lambda item: item[1]):
+        held = [volume["Name"] for volume in volumes if volume["NodeID"] == node_id]
+        data = f", which held the {pluralize(len(held), 'volume')} {', '.join(held)}" if held else ""
+        lines.append(f"  {hostname}{data}")
+    if any(volume["NodeID"] in lost for volume in volumes):
+        lines.append("The services of these volumes wait for their data: `pyswarm status` shows how to get it back.")
+    lines.append("One that returns stops its tasks and keeps its data: run `pyswarm leave --force` on it, and join.")
+    print_text("\n".join(lines) + "\n")
 
 
 @command("join", "Join a cluster as a worker or manager, depending on the token.")

@@ -69,6 +69,8 @@ class Cluster(Meta):
 
 class Swarm(Cluster):
     JoinTokens: dict[str, str]
+    LostManagers: NotRequired[dict[str, str]]
+    """The hostnames of the managers that the last recovery has removed, by their ids."""
 
 
 UnlockKey = TypedDict("UnlockKey", {"UnlockKey": str})

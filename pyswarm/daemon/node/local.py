@@ -61,6 +61,7 @@ from pyswarm.daemon.node_api import (
 from worker.executor.backend import Backend
 from worker.network.events import on_routing_change
 from worker.network.state import KnownNetwork
+from worker.session.known_epoch import KnownEpoch
 from worker.usage.meter import Meter
 lazy from manager.control.api import ControlApi
 lazy from manager.server.manager import Manager
@@ -511,7 +512,8 @@ class LocalNodeApi:
         await import_late("pyswarm.daemon.node.recovery")
         if self._locked:
             raise SwarmLocked
-        self._check_not_removed()
+        if not KnownEpoch(self._state.epoch).is_superseded:  # then its log may be all that is left of the cluster
+            self._check_not_removed()
         was_running = self._member is not None
         unlock_key = self._unlock_key if self._member is None else self._member.keychain.unlock_key
         quorum_lost = was_running and await has_lost_quorum(lambda: self.manager)

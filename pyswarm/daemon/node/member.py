@@ -61,6 +61,7 @@ from worker.network.unsupported import UnsupportedNetworks
 from worker.pressure import Pressure
 from worker.project_files.requests import serve_project_files
 from worker.session.connections import Connections
+from worker.session.known_epoch import KnownEpoch
 from worker.streams import Serve, StreamServer, connect_port
 from worker.usage.meter import Meter
 from worker.usage.overloads import Overloads
@@ -92,6 +93,7 @@ class Member:
     ) -> None:
         # This can fail, so it comes before anything is opened: a retry would find the host's networks still locked.
         self.addresses = node_addresses(config, state, membership)
+        self._known_epoch = KnownEpoch(state.epoch, lambda: self.identity.role is Role.MANAGER)
         self._address_problems: tuple[NodeReport, ...] = ()
         self._given_managers = membership.managers
         self.changes = Changes()
@@ -183,6 +185,7 @@ class Member:
             machine_id=this_machine(self._state.machine).id,
             timeout_factor=self._credentials.timeout_factor,
             on_clone=self.changes.notify,
+            known_epoch=self._known_epoch,
         )
 
     def _hang_checks(self) -> list[Check]:
@@ -219,7 +222,9 @@ class Member:
         return ManagerRole(
             self._credentials,
             self._agent,
+            self._known_epoch,
             str(self.addresses.advertised),
+            str(self.addresses.listening),
             self._new_manager,
             self._locker.follow,
             self._state.wipe_raft,
@@ -427,6 +432,7 @@ class Member:
             downloader=self.images.downloads,
             restic=ManagerRestic(self._state.restic_cache),
             leader_work=self._leader_work,
+            on_superseded=self._role.supersede,
         )
 
     def _leader_work(self, manager: Manager) -> dict[str, Part]:

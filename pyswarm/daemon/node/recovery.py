@@ -10,7 +10,7 @@ from typing import BinaryIO
 
 import raft
 from core.clock import WallClock
-from core.errors import FailedPrecondition, Unavailable
+from core.errors import FailedPrecondition, OldClusterAnswers, PyswarmError, Unavailable
 from core.host_port import parse_host_port
 from core.model import Role
 from identity.model import NodeIdentity
@@ -18,8 +18,10 @@ from manager.server import recovery
 from manager.server.manager import Manager
 from manager.state.backup import BlobData
 from manager.state.log_keys import with_log_key
+from manager.state.store import Transaction
 from pyswarm.daemon.config import DaemonConfig
-from pyswarm.daemon.node.addresses import own_address
+from pyswarm.daemon.node.addresses import bootstrap_address, own_address
+from pyswarm.daemon.node.enrollment import check_certificate_chain
 from pyswarm.daemon.node.joining import save_membership
 from pyswarm.daemon.node.keychain import load_keychain
 from pyswarm.daemon.node.member import Member
@@ -27,9 +29,11 @@ from pyswarm.daemon.node.state import Membership, StateDir
 from pyswarm.daemon.node_api import InitRequest, RestoreRequest
 from pyswarm.daemon.wire.service import read_service_spec
 from worker.images.store import BlobStore
+from worker.session.known_epoch import KnownEpoch
 
 _CONTACT_SECONDS = 3.0
 """Timeout for reaching other managers, in seconds."""
+_ANSWER_SECONDS = 5.0
 _STALL_SECONDS = 60.0
 """Time without data after which the upload of a backup is aborted, in seconds."""
 
@@ -75,6 +79,21 @@ async def _accepts_connection(addr: str) -> bool:
     return True
 
 
+async def answering_managers(addresses: Sequence[str], root: bytes) -> list[str]:
+    """Return the addresses (host:port) whose server has a certificate of `root`. Other hosts may have them now."""
+
+    async def answers(manager: str) -> bool:
+        try:
+            async with asyncio.timeout(_ANSWER_SECONDS):
+                await check_certificate_chain(bootstrap_address(manager), root)
+        except PyswarmError, TimeoutError:
+            return False
+        return True
+
+    results = await asyncio.gather(*map(answers, addresses))
+    return [addr for addr, has_answered in zip(addresses, results, strict=True) if has_answered]
+
+
 def _check_quorum_lost(reachable: int, voters: int) -> None:
     """Raise FailedPrecondition if the reachable managers still have a quorum."""
     if voters > 1 and reachable > voters // 2:
@@ -98,7 +117,8 @@ async def force_new_cluster(
     `stop` stops the node's running Member. If `quorum_lost` is false, first check whether a quorum of managers answers.
 
     Raises FailedPrecondition if the node has no usable manager state, or if a quorum of managers answers. Raises
-    InvalidArgument for invalid addresses. After these errors, the state on disk is unchanged.
+    Unavailable while a recovered cluster answers that has removed this node, and InvalidArgument for invalid addresses.
+    After these errors, the state on disk is unchanged.
     """
     membership, keychain = state.load(), load_keychain(state.certificates, unlock_key)
     if membership is None or keychain is None or not raft.exists(state.raft):
@@ -109,6 +129,9 @@ async def force_new_cluster(
     credentials = keychain.credentials
     if credentials.identity.role is not Role.MANAGER:
         raise FailedPrecondition("this node is not a manager any more; run this command on a manager")
+    known = KnownEpoch(state.epoch, is_manager=lambda: True)
+    if known.removal and await answering_managers(known.epoch.managers, credentials.bundle.root):
+        raise Unavailable(f"this node cannot serve the request: {known.removal}")
     wanted = replace(
         membership,
         advertise=request.advertise_addr or membership.advertise,
@@ -119,10 +142,11 @@ async def force_new_cluster(
     await stop()
     if not quorum_lost:
         await _check_no_quorum_responses(state.raft, credentials.identity, keychain.log_keys)
-    now = WallClock().now()
+    now, epoch = WallClock().now(), known.epoch.number
     await asyncio.to_thread(
-        recovery.remove_other_managers, state.raft, str(address), credentials.identity, now, keychain.log_keys
+        recovery.remove_other_managers, state.raft, str(address), credentials.identity, now, keychain.log_keys, epoch
     )
+    known.enter(epoch)
     # Without a configured address, a node advertises the address from which it reaches another manager. There is no
     # other manager now, so save the present address.
     alone = replace(wanted, advertise=wanted.advertise or address.host, managers=())
@@ -158,8 +182,8 @@ async def _next_piece(pieces: AsyncIterator[bytes]) -> bytes:
 async def restore(config: DaemonConfig, state: StateDir, request: RestoreRequest, backup: BinaryIO) -> Member:
     """Make this node the first manager of the cluster in `backup`.
 
-    Raises InvalidArgument for invalid addresses, and the errors of manager.server.recovery.restore. After an error,
-    the state on disk is incomplete, and the caller must delete it.
+    Raises InvalidArgument for invalid addresses, OldClusterAnswers, and the errors of `recovery.read_backup`. After an
+    error, the state on disk is incomplete, and the caller must delete it.
     """
     membership = Membership(request.advertise_addr, request.listen_addr)
     address = own_address(config, state, membership)
@@ -171,16 +195,17 @@ async def restore(config: DaemonConfig, state: StateDir, request: RestoreRequest
                 writer.write(chunk)
             writer.commit()
 
+    def adapt(tx: Transaction) -> None:
+        if request.is_trial:
+            recovery.make_passive(tx)
+
+    store, digests = await asyncio.to_thread(recovery.read_backup, backup, request.passphrase, keep)
+    assert store.cluster is not None
+    old = [manager.addr for manager in recovery.managers_of(store, str(address)) if manager.addr]
+    if not request.is_trial and (answering := await answering_managers(old, store.cluster.root_ca.cert)):
+        raise OldClusterAnswers(answering)
     credentials = await asyncio.to_thread(
-        recovery.restore,
-        backup,
-        request.passphrase,
-        state.raft,
-        str(address),
-        address.host,
-        now,
-        read_service_spec,
-        keep,
+        recovery.start_from, store, digests, state.raft, str(address), address.host, now, read_service_spec, adapt
     )
     keychain = save_membership(state, membership, credentials)
     return Member(config, state, membership, credentials, keychain)

@@ -3,10 +3,12 @@
 import asyncio
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
+from functools import partial
 from random import Random
 from typing import Any
 
 from core.backoff import Backoff
+from core.epochs import Epoch
 from core.errors import PyswarmError
 from core.faults import Part, describe, keep_running
 from core.late_imports import import_late
@@ -14,8 +16,10 @@ from core.logs import logger
 from core.model import Role
 from identity.credentials import Credentials
 from worker.agent import Agent
+from worker.session.known_epoch import KnownEpoch
 lazy from manager.server.config import Bootstrap
 lazy from manager.server.manager import Manager
+lazy from manager.server.superseded import spread_epoch
 
 _RETRY, _LONGEST_RETRY = 1.0, 8.0
 """The first and the longest time between attempts to change the role, in seconds."""
@@ -30,7 +34,9 @@ class ManagerRole:
         self,
         credentials: Credentials,
         agent: Agent,
+        known_epoch: KnownEpoch,
         address: str,
+        listening: str,
         new_manager: Callable[[bool], Manager],
         lock: Callable[[Manager], Coroutine[Any, Any, None]],
         wipe: Callable[[], None],
@@ -46,7 +52,10 @@ class ManagerRole:
         """Why the manager cannot run, as a message for the user."""
         self._credentials = credentials
         self._agent = agent
+        self._known_epoch = known_epoch
+        self._is_spreading = self._is_stopped = False
         self._address = address
+        self._listening = listening
         self._new_manager = new_manager
         self._lock = lock
         self._wipe = wipe
@@ -88,7 +97,8 @@ class ManagerRole:
         self._agent.set_managers([self._address, *self._agent.managers])
 
     async def stop(self) -> None:
-        """Stop the manager, but keep `manager` set, so that no new manager is started."""
+        """Stop the manager for good. `manager` stays set."""
+        self._is_stopped = True
         if self.manager is not None:
             await self.manager.stop()
         await self._wait_for_previous()
@@ -96,6 +106,12 @@ class ManagerRole:
     def certificate_changed(self) -> None:
         self._was_worker |= self._credentials.identity.role is not Role.MANAGER
         self._check_due.set()
+
+    def supersede(self, epoch: Epoch) -> None:
+        """Stop the manager and the tasks for good, because a recovery has replaced the cluster. The log stays."""
+        if self._known_epoch.supersede(epoch):
+            self._agent.follow_epoch()
+            self._check_due.set()
 
     async def follow(self) -> None:
         backoff = Backoff(Random(), first=_RETRY, limit=_LONGEST_RETRY)
@@ -120,12 +136,25 @@ class ManagerRole:
 
     async def _apply_role(self) -> None:
         await self._wait_for_previous()
+        if self._is_stopped:
+            return
         if self._was_worker:
             await self._stop_and_wipe()
             self._was_worker = False
-        if self._credentials.identity.role is Role.MANAGER and self.manager is None:
+        if self._known_epoch.removal:
+            await self._stop_and_spread()
+        elif self._credentials.identity.role is Role.MANAGER and self.manager is None:
             await self.start()
             log.info("this node is a manager")
+
+    async def _stop_and_spread(self) -> None:
+        await self._stop_manager()
+        await import_late("manager.server.superseded")
+        if not self._is_spreading:
+            self._is_spreading = True
+            peers = [addr for addr in self._agent.managers if addr != self._address]
+            spread = partial(spread_epoch, self._credentials, self._listening, self._known_epoch.epoch, peers)
+            self._spawn("the report of the cluster's recovery", spread)
 
     async def _stop_and_wipe(self) -> None:
         """Stop the manager and delete its Raft log. A node that is promoted again must join with an empty log."""

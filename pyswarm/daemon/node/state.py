@@ -3,6 +3,7 @@
 node.json        the arguments of `init` or `join`
 interfaces.json  the network interface of each IP address
 machine.json     the hardware on which the node has last started, and whether it is a clone
+epoch.json       the cluster's last recovery that the node knows of, and whether it has replaced the node
 certificates/    the node's certificate and key, and the cluster's root certificate
 tunnel.key       the private key for encrypted networks
 raft/            a manager's Raft log and snapshots
@@ -58,6 +59,7 @@ _OURS = (
     f"{NODE_FILE}.new",
     f"{_INTERFACES_FILE}*",
     "machine.json*",
+    "epoch.json*",
     "certificates",
     "tunnel.key*",
     "raft",
@@ -120,6 +122,7 @@ class StateDir:
         self.path = path
         self.certificates = path / "certificates"
         self.machine = path / "machine.json"
+        self.epoch = path / "epoch.json"
         self.tunnel_key = path / "tunnel.key"
         self.raft = path / "raft"
         self.audit = path / "audit"

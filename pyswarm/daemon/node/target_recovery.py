@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from functools import partial
 
 from core.clock import WallClock
-from core.errors import FailedPrecondition, OldClusterAnswers, PyswarmError
+from core.errors import FailedPrecondition, OldClusterAnswers
 from core.model import BackupSnapshot, BackupTarget, Volume
 from core.model.backups import parse_owner, repository_url
 from core.settings.retention import without_future
@@ -17,10 +17,10 @@ from manager.storage.volumes.advice import time_of
 from manager.storage.volumes.recovery import target_of
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.leader import snapshots
-from pyswarm.daemon.node.addresses import bootstrap_address, own_address
-from pyswarm.daemon.node.enrollment import check_certificate_chain
+from pyswarm.daemon.node.addresses import own_address
 from pyswarm.daemon.node.joining import save_membership
 from pyswarm.daemon.node.member import Member
+from pyswarm.daemon.node.recovery import answering_managers
 from pyswarm.daemon.node.state import Membership, StateDir
 from pyswarm.daemon.node_api import RecoveryPlan, RecoveryRequest, VolumeBackup
 from pyswarm.daemon.wire.service import read_service_spec
@@ -31,7 +31,6 @@ from worker.volumes.restic import Repository, ResticError
 from worker.volumes.restic_output import Fault
 from worker.volumes.snapshot_choice import are_of_one_cluster, without_partial_backups
 
-_CONTACT_SECONDS = 5.0
 _READS_AT_ONCE = 4
 
 
@@ -51,7 +50,8 @@ async def recover(config: DaemonConfig, state: StateDir, request: RecoveryReques
         if plan.answering and not request.is_trial:
             raise OldClusterAnswers(plan.answering)
         async with local_copy.leaving_space(state.path, plan.snapshot.size):
-            store, _, blobs = await snapshots.read(repository, plan.snapshot.id, state.cluster_backup, with_blobs=True)
+            contents = await snapshots.read(repository, plan.snapshot.id, state.cluster_backup, with_blobs=True)
+        store, old_addresses, blobs = contents
         own = BlobStore(state.blobs)
         for path in blobs:
             await asyncio.to_thread(own.adopt, f"sha256:{path.name}", path)
@@ -76,6 +76,7 @@ async def recover(config: DaemonConfig, state: StateDir, request: RecoveryReques
         now,
         read_service_spec,
         adapt,
+        old_addresses,
     )
     return Member(config, state, membership, credentials, save_membership(state, membership, credentials))
 
@@ -134,8 +135,7 @@ async def _read_plan(state: StateDir, request: RecoveryRequest, repository: Repo
             return await _backups_of(state, request, contents.store, volume)
 
     volumes = sorted((item for item in contents.store.all(Volume) if not item.removed), key=lambda item: item.spec.name)
-    answers = await asyncio.gather(*(_answers(addr, root) for addr in contents.managers))
-    answering = [addr for addr, answer in zip(contents.managers, answers, strict=True) if answer]
+    answering = await answering_managers(contents.managers, root)
     backups = await asyncio.gather(*map(backup_of, volumes))
     complete = without_partial_backups({item.volume.spec.name: item.snapshots for item in backups})
     backups = [VolumeBackup(item.volume, complete[item.volume.spec.name], item.error) for item in backups]
@@ -176,13 +176,3 @@ async def _backups_of(state: StateDir, request: RecoveryRequest, view: View, vol
     except VolumeError as error:
         is_new = isinstance(error, ResticError) and error.fault is Fault.MISSING and not volume.snapshots
         return VolumeBackup(volume, error="" if is_new else str(error))
-
-
-async def _answers(manager: str, root: bytes) -> bool:
-    """Return whether a server with a certificate of this cluster is at the address. Another host may have it now."""
-    try:
-        async with asyncio.timeout(_CONTACT_SECONDS):
-            await check_certificate_chain(bootstrap_address(manager), root)
-    except PyswarmError, TimeoutError:
-        return False
-    return True

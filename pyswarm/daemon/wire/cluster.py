@@ -155,4 +155,5 @@ def _show_conversion(conversion: Conversion) -> api.NetworkConversion:
 def show_swarm(cluster: Cluster) -> api.Swarm:
     """Return the cluster with its join tokens."""
     tokens = {"Worker": cluster.root_ca.worker_token, "Manager": cluster.root_ca.manager_token}
-    return {**show_cluster(cluster), "JoinTokens": tokens}
+    lost = {item.id: item.hostname for item in cluster.former_managers if item.epoch and item.epoch == cluster.epoch}
+    return {**show_cluster(cluster), "JoinTokens": tokens, **omit_none(LostManagers=lost or None)}

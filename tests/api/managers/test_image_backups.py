@@ -32,8 +32,9 @@ class Daemon:
     async def run(self, command: str, file, *flags: str):
         return await self.pyswarm.run(command, "--passphrase-file", "-", *flags, str(file), stdin="a long passphrase\n")
 
-    async def restore(self, file):
-        return await self.run("restore", file, "--advertise-addr", self.node.addr, "--listen-addr", self.node.addr)
+    async def restore(self, file, *flags: str):
+        addresses = "--advertise-addr", self.node.addr, "--listen-addr", self.node.addr
+        return await self.run("restore", file, *addresses, *flags)
 
     def copies(self) -> list[int]:
         view = self.node.api.view()
@@ -61,6 +62,7 @@ async def daemons(tmp_path, monkeypatch) -> AsyncIterator[tuple[Daemon, Daemon]]
 async def test_backup_with_images_restores_their_data(daemons, tmp_path):
     (old, new), file = daemons, tmp_path / "backup"
     assert (await old.run("backup", file, "--with-images")).stderr == ""
+    await old.node.stop()
     whole = file.read_bytes()
     assert len(BASE) < len(whole) < 2 * len(BASE)
     file.write_bytes(whole[:-50_000])
@@ -77,6 +79,7 @@ async def test_backup_with_images_restores_their_data(daemons, tmp_path):
 async def test_cut_upload_of_a_backup_fails_and_restores_nothing(daemons, tmp_path, place):
     (old, new), file = daemons, tmp_path / "backup"
     await old.run("backup", file, "--with-images")
+    await old.node.stop()
     size = file.stat().st_size
     limits = {"start": 2000, "middle": size // 2, "end": size}  # the request's head also counts
     with closing(CuttingRelay(str(tmp_path / "relay.sock"), str(tmp_path / "new.sock"))) as relay:
@@ -90,9 +93,22 @@ async def test_cut_upload_of_a_backup_fails_and_restores_nothing(daemons, tmp_pa
         assert (await relayed.restore(file)).exit == 0
 
 
+async def test_restore_beside_the_running_cluster_is_refused_except_as_a_trial(daemons, tmp_path):
+    (old, new), file = daemons, tmp_path / "backup"
+    await old.run("backup", file)
+    assert f"the old cluster still answers at {old.node.addr}" in (await new.restore(file)).stderr
+    assert [path.name for path in new.node.folder.iterdir()] == ["lock"]
+    assert "This trial has no services" in (await new.restore(file, "--trial")).stdout
+    trial = new.node.api.view()
+    assert (list(trial.services()), trial.cluster.epoch, trial.cluster.former_managers) == ([], 0, ())
+    assert len(list(trial.all(Image))) == 2
+
+
 async def test_backup_has_the_images_in_use(daemons, tmp_path):
     (old, new), file = daemons, tmp_path / "backup"
-    assert (await old.run("backup", file)).stderr == (await new.restore(file)).stderr == ""
+    assert (await old.run("backup", file)).stderr == ""
+    await old.node.stop()
+    assert (await new.restore(file)).stderr == ""
     store = new.node.api.images().store
     assert {digest for digest in V1.blobs | V2.blobs if store.has(digest)} == V2.blobs.keys()
 
@@ -100,6 +116,7 @@ async def test_backup_has_the_images_in_use(daemons, tmp_path):
 async def test_restore_without_images_says_so_and_a_push_repairs_the_restored_cluster(daemons, tmp_path):
     (old, new), file = daemons, tmp_path / "backup"
     assert (await old.run("backup", file, "--without-images")).exit == 0
+    await old.node.stop()
     assert f"these images: pyswarm.invalid/web:sha-{V2.digest[7:19]}. Their" in (await new.restore(file)).stderr
     assert "has no copy that nodes can fetch" in (await new.pyswarm.run("service", "explain", "web")).stdout
     assert await missing_blobs(new.session, V2) == list(V2.blobs)

@@ -203,7 +203,7 @@ def lose_all_managers(cluster: Cluster, runbook: Runbook) -> None:
     assert {task["NodeID"] for task in cluster.wait_running("web", 3, "m2")} <= ids(cluster, "m2")
     for name in ("m2", "w1"):
         cluster.answers(cluster.host(name), PORT, 1)
-    let_lost_manager_leave(cluster, "m3", "1 of 3 managers can be reached", observer="m2")
+    let_lost_manager_leave(cluster, "m3", "this manager was removed from the cluster", observer="m2")
 
 
 def managers(cluster: Cluster, observer: str) -> set[str]:

@@ -234,6 +234,9 @@ def test_tokens_survive_a_new_root_and_a_lost_leader_but_no_restore(
     cluster.host(cluster.leader()).poweroff()
     wait_for("a deployment works", ignoring_errors(lambda: ana("stack", "deploy", "-c", FILE, "shop")), 300)
 
+    for name in ("m1", "m2", "m3"):
+        if cluster.host(name).pid is not None:
+            cluster.host(name).poweroff()
     spare = cluster.host("w2")
     cluster.start_daemons("w2")
     spare.run(

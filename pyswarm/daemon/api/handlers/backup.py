@@ -100,12 +100,13 @@ async def restore(request: web.Request) -> web.Response:
     """Start a cluster from the backup in the body, and return the node's id.
 
     The header `X-Pyswarm-Passphrase` holds the passphrase in base64. `listenAddr` and `advertiseAddr` set the node's
-    addresses.
+    addresses. With `trial`, the cluster starts no service, and leaves the old one alone.
     """
     wanted = RestoreRequest(
         listen_addr=request.query.get("listenAddr", ""),
         advertise_addr=request.query.get("advertiseAddr", ""),
         passphrase=_passphrase(request),
+        is_trial=flag(request, "trial"),
     )
     return json_response(await node_of(request).restore(wanted, _body(request)))
 

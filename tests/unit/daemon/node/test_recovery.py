@@ -101,6 +101,28 @@ async def test_returning_manager_of_the_old_cluster_must_leave_and_join(nodes: l
     assert await services(back) == ["web"]
 
 
+async def test_removal_is_stored_and_is_undone_only_by_a_later_recovery(nodes: list[LocalNode]) -> None:
+    await create_cluster(nodes, 2)
+    first, second, _ = nodes
+    await second.stop()
+    await eventually("the other manager is unreachable", lambda: first.reachable == 1)
+    await first.init(force_new_cluster=True)
+    second.start()
+    await second.api.resume()
+    await eventually("the manager has stopped", lambda: "which was recovered at" in second.api.status().error)
+    await first.stop()
+    await second.stop()
+    second.start()
+    await second.api.resume()
+    with pytest.raises(Unavailable, match=f"removed from the cluster, which was recovered at {first.addr}"):
+        second.api.control()
+    await second.init(force_new_cluster=True)
+    first.start()
+    await first.api.resume()
+    await eventually("the earlier recovery ends", lambda: f"recovered at {second.addr}" in first.api.status().error)
+    assert await services(second) == ["web"]
+
+
 async def test_force_new_cluster_is_refused_while_there_is_a_quorum(nodes: list[LocalNode]) -> None:
     await create_cluster(nodes, 3)
     one, two, three = nodes
@@ -317,7 +339,7 @@ async def test_unfinished_restore_is_discarded_after_a_crash(nodes: list[LocalNo
     one, two, _ = nodes
     await one.init()
     backup = b"".join(await one.api.backup(PASSPHRASE))
-    request = RestoreRequest(two.addr, two.addr, PASSPHRASE)
+    request = RestoreRequest(two.addr, two.addr, PASSPHRASE, is_trial=True)
     await two.api.restore(request, stream([backup]))
     await two.stop()
     (two.folder / NODE_FILE).unlink()

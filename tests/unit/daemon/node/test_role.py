@@ -12,6 +12,7 @@ from core.model import Role
 from manager.state.store import Store
 from pyswarm.daemon.node.role import ManagerRole
 from tests.support.waiting import eventually
+from worker.session.known_epoch import KnownEpoch
 
 STOP_SECONDS = 0.2
 
@@ -80,7 +81,9 @@ async def role(folder: Folder, identity: SimpleNamespace):
     made = ManagerRole(
         credentials,
         agent,
+        KnownEpoch(),
         "here:2377",
+        "0.0.0.0:2377",
         lambda bootstrap: FakeManager(folder),
         do_not_lock,
         folder.wipe,

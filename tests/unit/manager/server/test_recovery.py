@@ -17,14 +17,19 @@ from identity.model import NodeIdentity
 from identity.root import root_digest
 from identity.tokens import parse_token
 from manager.ca import authorize, new_cluster
-from manager.server.recovery import remove_other_managers, restore, with_first_node, without_other_managers
+from manager.server.recovery import (
+    read_backup,
+    remove_other_managers,
+    start_from,
+    with_first_node,
+    without_other_managers,
+)
 from manager.state.backup import sealed, write_copy
 from manager.state.store import Store, Transaction, encode_entry
 from proto.access_pb2 import MEMBERS
 from pyswarm.daemon.wire.service import read_service_spec
 from raft import MAX_COMMAND, codec, create_from_copy
 from raft.storage import state
-from raft.storage.journal import SUFFIX
 from tests.support.memory.small_cluster import SmallCluster, spec
 
 NOW = 1_700_000_000 * SECOND
@@ -152,7 +157,8 @@ def backup(monkeypatch: pytest.MonkeyPatch) -> bytes:
 
 def test_restored_manager_has_the_root_certificate_of_the_backup(tmp_path: Path, backup: bytes) -> None:
     folder = tmp_path / "raft"
-    credentials = restore(BytesIO(backup), PASSPHRASE, folder, "192.0.2.1:2377", "192.0.2.1", NOW, read_service_spec)
+    store, blobs = read_backup(BytesIO(backup), PASSPHRASE, lambda blob: None)
+    credentials = start_from(store, blobs, folder, "192.0.2.1:2377", "192.0.2.1", NOW, read_service_spec)
     identity = credentials.identity
     held = state.load(folder, identity.cluster_id, identity.node_id)
     held.journal.close()
@@ -182,16 +188,6 @@ def test_join_tokens_of_the_backup_are_replaced(cluster: SmallCluster) -> None:
 
 
 @pytest.mark.parametrize("keep", [0.0, 0.5, 0.99])
-def test_truncated_backup_leaves_no_log(tmp_path: Path, backup: bytes, keep: float) -> None:
-    folder = tmp_path / "raft"
+def test_truncated_backup_is_refused(backup: bytes, keep: float) -> None:
     with pytest.raises(InvalidArgument, match="backup"):
-        restore(
-            BytesIO(backup[: int(keep * len(backup))]),
-            PASSPHRASE,
-            folder,
-            "192.0.2.1:2377",
-            "192.0.2.1",
-            NOW,
-            read_service_spec,
-        )
-    assert not list(tmp_path.rglob(f"*{SUFFIX}"))
+        read_backup(BytesIO(backup[: int(keep * len(backup))]), PASSPHRASE, lambda blob: None)

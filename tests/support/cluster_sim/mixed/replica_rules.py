@@ -31,7 +31,7 @@ class ReplicaRules:
             return
         self._world.story.outcomes["start of an only replica"] += 1
         for other in self._world.containers.of_service(name):
-            if place_of(other) == place_of(task) and not self._is_excused(other):
+            if place_of(other) == place_of(task) and not self._is_excused(task, other):
                 detail = f"{label_of(task)} beside {label_of(other)}"
                 self._world.story.fail("one replica runs twice", detail, name)
 
@@ -42,5 +42,7 @@ class ReplicaRules:
             began_at = min(began_at, self._world.newest_release().meta.created_at)
         return began_at <= self._single_since.get(task.service_id, -1)
 
-    def _is_excused(self, old: Task) -> bool:
+    def _is_excused(self, task: Task, other: Task) -> bool:
+        """The older task may start second: its node has been silent, so it has got a replacement meanwhile."""
+        old = task if task.meta.created_at < other.meta.created_at and self._faults.have_troubled(task) else other
         return self._faults.have_troubled(old) or self._announcements.has_second_copy(old)

@@ -19,6 +19,7 @@ OTHERS = ("cancel", "scale")
 
 class Developers:
     def __init__(self, world: MixedWorld, project: Project, memory: Memory) -> None:
+        self.on_cancel: list[Callable[[], None]] = []
         self._memory = memory
         self._world = world
         self._cluster = world.cluster
@@ -62,6 +63,8 @@ class Developers:
     def cancel(self) -> None:
         self._story.tell("user: stack cancel")
         self._cluster.write(lambda tx: cancel_release(tx, STACK, "ann"))
+        for notify in self.on_cancel:
+            notify()
 
     def scale(self) -> None:
         service = self._cluster.named(self._pick_server())

@@ -68,6 +68,7 @@ class MixedSimulation:
         self._holds = HoldRules(world, self._faults)
         self._replicas = ReplicaRules(world, announcements, self._faults)
         self._writers = WriterRules(world, announcements, self._faults)
+        self._developers.on_cancel.append(self._writers.note_cancel)
         if self._has_only_stalls:
             StallRules(world, announcements, self._faults)
         Visitors(world, self._addresses, self._faults)

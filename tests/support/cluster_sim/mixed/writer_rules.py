@@ -3,8 +3,7 @@
 The world's `VolumeRules` also check each start on a volume.
 """
 
-from core.model import Release, RestartCondition, Task
-from core.settings.releases import Cause
+from core.model import RestartCondition, Task
 from manager.state.store import Commit, EventKind
 from tests.support.cluster_sim.mixed.announcements import Announcements
 from tests.support.cluster_sim.mixed.containers import End
@@ -34,13 +33,15 @@ class WriterRules:
         world.containers.on_end.append(self._check_end)
 
     def read(self, commit: Commit) -> None:
-        for kind, item, old in commit.events:
+        for kind, item, _ in commit.events:
             if isinstance(item, Task) and kind is EventKind.CREATE and item.service_name in JOBS:
                 mark = self._world.view.service(item.service_id).release
                 self._last_release = mark.id if mark and item.service_name == MIGRATION else self._last_release
                 self._runs[item.id] = item.service_name, item.scheduled_at or self._last_release
-            elif isinstance(old, Release) and item.cause != old.cause and item.cause.code == Cause.CANCELLED:
-                self._cancelled = {task_id for task_id, (name, _) in self._runs.items() if name == MIGRATION}
+
+    def note_cancel(self) -> None:
+        """Record a `stack cancel`. It stops the migration, also if the release has failed before."""
+        self._cancelled = {task_id for task_id, (name, _) in self._runs.items() if name == MIGRATION}
 
     def _check_start(self, task: Task) -> None:
         name = task.service_name

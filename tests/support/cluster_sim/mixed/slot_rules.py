@@ -63,9 +63,14 @@ class SlotRules:
                 self._story.fail(rule, label_of(task), task.service_name)
 
     def _goes_forward(self) -> bool:
-        """Return whether a release runs that would be reverted if it failed."""
+        """Return whether a deployment runs that would be reverted if it failed.
+
+        A revert or rollback must not start the version that it undoes, which might convert data.
+        """
         release = self._world.newest_release()
-        return release is not None and release.state == State.RUNNING and release.options.revert != Revert.NEVER
+        if release is None or release.is_rollback:
+            return False
+        return release.state == State.RUNNING and release.options.revert != Revert.NEVER
 
     def _stranded(self) -> Iterator[Task]:
         """Yield the tasks without a node in slots that are down, although the proved version would have a node."""

@@ -21,6 +21,7 @@ from manager.orchestrator import (
     UpdateSupervisor,
     VersionReaper,
 )
+from manager.releases.smoke_tests import SmokeTestMarks
 from manager.releases.trial_supervisor import TrialSupervisor
 from manager.routing.certificates.keeper import CertificateKeeper
 from manager.routing.router_keeper import RouterKeeper
@@ -68,6 +69,7 @@ def new_controllers(
         Bypasses(),
         Starter(ids),
         StartOrder(),
+        SmokeTestMarks(),
         Allocator(),
         Scheduler(is_suspect, storage=DataPlacement(ids)),
         Reaper(),

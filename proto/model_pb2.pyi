@@ -3015,6 +3015,7 @@ class TaskStatus(_message.Message):
     IS_HOST_OOM_FIELD_NUMBER: _builtins.int
     FETCHED_AT_FIELD_NUMBER: _builtins.int
     CODE_FIELD_NUMBER: _builtins.int
+    OUTPUT_FIELD_NUMBER: _builtins.int
     timestamp: _builtins.int
     state: _builtins.int
     message: _builtins.str
@@ -3029,6 +3030,7 @@ class TaskStatus(_message.Message):
     is_host_oom: _builtins.bool
     fetched_at: _builtins.int
     code: _builtins.str
+    output: _builtins.str
     @_builtins.property
     def container(self) -> Global___ContainerStatus: ...
     @_builtins.property
@@ -3055,10 +3057,11 @@ class TaskStatus(_message.Message):
         is_host_oom: _builtins.bool = ...,
         fetched_at: _builtins.int = ...,
         code: _builtins.str = ...,
+        output: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "readiness", b"readiness"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["code", b"code", "container", b"container", "err", b"err", "evicted_memory", b"evicted_memory", "fetched_at", b"fetched_at", "has_pool", b"has_pool", "has_written", b"has_written", "is_converting", b"is_converting", "is_host_oom", b"is_host_oom", "message", b"message", "ports", b"ports", "readiness", b"readiness", "shortage", b"shortage", "start_failed", b"start_failed", "started_at", b"started_at", "state", b"state", "timestamp", b"timestamp"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["code", b"code", "container", b"container", "err", b"err", "evicted_memory", b"evicted_memory", "fetched_at", b"fetched_at", "has_pool", b"has_pool", "has_written", b"has_written", "is_converting", b"is_converting", "is_host_oom", b"is_host_oom", "message", b"message", "output", b"output", "ports", b"ports", "readiness", b"readiness", "shortage", b"shortage", "start_failed", b"start_failed", "started_at", b"started_at", "state", b"state", "timestamp", b"timestamp"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3194,6 +3197,9 @@ class Task(_message.Message):
     IS_SAFE_FIELD_NUMBER: _builtins.int
     IS_UNPROVED_FIELD_NUMBER: _builtins.int
     IS_STANDBY_FIELD_NUMBER: _builtins.int
+    RELEASE_ID_FIELD_NUMBER: _builtins.int
+    IS_UNTESTED_FIELD_NUMBER: _builtins.int
+    WITHHELD_UNTIL_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     service_id: _builtins.str
     service_name: _builtins.str
@@ -3214,6 +3220,9 @@ class Task(_message.Message):
     is_safe: _builtins.bool
     is_unproved: _builtins.bool
     is_standby: _builtins.bool
+    release_id: _builtins.str
+    is_untested: _builtins.bool
+    withheld_until: _builtins.int
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -3267,10 +3276,13 @@ class Task(_message.Message):
         is_safe: _builtins.bool = ...,
         is_unproved: _builtins.bool = ...,
         is_standby: _builtins.bool = ...,
+        release_id: _builtins.str = ...,
+        is_untested: _builtins.bool = ...,
+        withheld_until: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "failures", b"failures", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "main", b"main", "meta", b"meta", "peers", b"peers", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "addresses", b"addresses", "desired_state", b"desired_state", "failures", b"failures", "generic", b"generic", "hostname", b"hostname", "id", b"id", "is_bypassed", b"is_bypassed", "is_excused", b"is_excused", "is_leaving", b"is_leaving", "is_on_trial", b"is_on_trial", "is_safe", b"is_safe", "is_standby", b"is_standby", "is_unproved", b"is_unproved", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "log_limit", b"log_limit", "main", b"main", "meta", b"meta", "node_id", b"node_id", "peers", b"peers", "ports", b"ports", "replaces", b"replaces", "scheduled_at", b"scheduled_at", "service_id", b"service_id", "service_name", b"service_name", "slot", b"slot", "spec_version", b"spec_version", "status", b"status", "stop_reason", b"stop_reason", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "addresses", b"addresses", "desired_state", b"desired_state", "failures", b"failures", "generic", b"generic", "hostname", b"hostname", "id", b"id", "is_bypassed", b"is_bypassed", "is_excused", b"is_excused", "is_leaving", b"is_leaving", "is_on_trial", b"is_on_trial", "is_safe", b"is_safe", "is_standby", b"is_standby", "is_unproved", b"is_unproved", "is_untested", b"is_untested", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "log_limit", b"log_limit", "main", b"main", "meta", b"meta", "node_id", b"node_id", "peers", b"peers", "ports", b"ports", "release_id", b"release_id", "replaces", b"replaces", "scheduled_at", b"scheduled_at", "service_id", b"service_id", "service_name", b"service_name", "slot", b"slot", "spec_version", b"spec_version", "status", b"status", "stop_reason", b"stop_reason", "volumes", b"volumes", "withheld_until", b"withheld_until"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__job_iteration: _TypeAlias = _typing.Literal["job_iteration"]  # noqa: Y015
     _WhichOneofArgType__job_iteration: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration"]  # noqa: Y015
@@ -5368,6 +5380,8 @@ class NetworkPeer(_message.Message):
     ZONE_FIELD_NUMBER: _builtins.int
     IS_BEHIND_NAT_FIELD_NUMBER: _builtins.int
     RELAY_ADDR_FIELD_NUMBER: _builtins.int
+    RELEASE_ID_FIELD_NUMBER: _builtins.int
+    SERVES_OWN_RELEASE_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     node_id: _builtins.str
     node_addr: _builtins.str
@@ -5380,6 +5394,8 @@ class NetworkPeer(_message.Message):
     zone: _builtins.str
     is_behind_nat: _builtins.bool
     relay_addr: _builtins.str
+    release_id: _builtins.str
+    serves_own_release: _builtins.bool
     @_builtins.property
     def addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -5404,10 +5420,12 @@ class NetworkPeer(_message.Message):
         zone: _builtins.str = ...,
         is_behind_nat: _builtins.bool = ...,
         relay_addr: _builtins.str = ...,
+        release_id: _builtins.str = ...,
+        serves_own_release: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["tunnel", b"tunnel"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "is_behind_nat", b"is_behind_nat", "is_router", b"is_router", "names", b"names", "node_addr", b"node_addr", "node_id", b"node_id", "probed_host", b"probed_host", "relay_addr", b"relay_addr", "responds_to_probes", b"responds_to_probes", "serves_old_clients", b"serves_old_clients", "service_id", b"service_id", "serving", b"serving", "task_id", b"task_id", "tunnel", b"tunnel", "zone", b"zone"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "is_behind_nat", b"is_behind_nat", "is_router", b"is_router", "names", b"names", "node_addr", b"node_addr", "node_id", b"node_id", "probed_host", b"probed_host", "relay_addr", b"relay_addr", "release_id", b"release_id", "responds_to_probes", b"responds_to_probes", "serves_old_clients", b"serves_old_clients", "serves_own_release", b"serves_own_release", "service_id", b"service_id", "serving", b"serving", "task_id", b"task_id", "tunnel", b"tunnel", "zone", b"zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -6435,6 +6453,7 @@ class ReleaseOptions(_message.Message):
     INPUTS_FIELD_NUMBER: _builtins.int
     IS_STRICT_FIELD_NUMBER: _builtins.int
     IMAGES_FROM_FIELD_NUMBER: _builtins.int
+    SKIPS_TESTS_FIELD_NUMBER: _builtins.int
     is_safe: _builtins.bool
     revert: _builtins.str
     timeout: _builtins.int
@@ -6449,6 +6468,7 @@ class ReleaseOptions(_message.Message):
     accepts_errors: _builtins.bool
     is_strict: _builtins.bool
     images_from: _builtins.str
+    skips_tests: _builtins.bool
     @_builtins.property
     def keep_paused(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -6478,10 +6498,11 @@ class ReleaseOptions(_message.Message):
         inputs: Global___ReleaseInputs | None = ...,
         is_strict: _builtins.bool = ...,
         images_from: _builtins.str = ...,
+        skips_tests: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["inputs", b"inputs", "origin", b"origin"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_errors", b"accepts_errors", "by", b"by", "client_host", b"client_host", "client_user", b"client_user", "commit", b"commit", "commit_time", b"commit_time", "images_from", b"images_from", "inputs", b"inputs", "is_dirty", b"is_dirty", "is_restart", b"is_restart", "is_safe", b"is_safe", "is_strict", b"is_strict", "keep_paused", b"keep_paused", "may_stop_first", b"may_stop_first", "message", b"message", "origin", b"origin", "revert", b"revert", "timeout", b"timeout"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_errors", b"accepts_errors", "by", b"by", "client_host", b"client_host", "client_user", b"client_user", "commit", b"commit", "commit_time", b"commit_time", "images_from", b"images_from", "inputs", b"inputs", "is_dirty", b"is_dirty", "is_restart", b"is_restart", "is_safe", b"is_safe", "is_strict", b"is_strict", "keep_paused", b"keep_paused", "may_stop_first", b"may_stop_first", "message", b"message", "origin", b"origin", "revert", b"revert", "skips_tests", b"skips_tests", "timeout", b"timeout"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -6593,6 +6614,9 @@ class ReleasedService(_message.Message):
     VOLUMES_FIELD_NUMBER: _builtins.int
     WAS_STOPPED_FIELD_NUMBER: _builtins.int
     REPLACED_VOLUMES_FIELD_NUMBER: _builtins.int
+    SMOKE_TEST_FIELD_NUMBER: _builtins.int
+    AWAITS_TESTS_FIELD_NUMBER: _builtins.int
+    UNTESTED_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     action: _builtins.str
     is_one_shot: _builtins.bool
@@ -6602,6 +6626,9 @@ class ReleasedService(_message.Message):
     is_removed_last: _builtins.bool
     conflict: _builtins.str
     was_stopped: _builtins.bool
+    smoke_test: _builtins.str
+    awaits_tests: _builtins.bool
+    untested: _builtins.str
     @_builtins.property
     def after(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -6629,10 +6656,13 @@ class ReleasedService(_message.Message):
         volumes: _abc.Iterable[_builtins.str] | None = ...,
         was_stopped: _builtins.bool = ...,
         replaced_volumes: _abc.Iterable[_builtins.str] | None = ...,
+        smoke_test: _builtins.str = ...,
+        awaits_tests: _builtins.bool = ...,
+        untested: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_replicas", b"_replicas", "plan", b"plan", "replicas", b"replicas"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_replicas", b"_replicas", "action", b"action", "after", b"after", "awaits", b"awaits", "conflict", b"conflict", "had_completed", b"had_completed", "is_one_shot", b"is_one_shot", "is_removed_last", b"is_removed_last", "name", b"name", "plan", b"plan", "replaced_volumes", b"replaced_volumes", "replicas", b"replicas", "spared", b"spared", "volumes", b"volumes", "was_stopped", b"was_stopped"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_replicas", b"_replicas", "action", b"action", "after", b"after", "awaits", b"awaits", "awaits_tests", b"awaits_tests", "conflict", b"conflict", "had_completed", b"had_completed", "is_one_shot", b"is_one_shot", "is_removed_last", b"is_removed_last", "name", b"name", "plan", b"plan", "replaced_volumes", b"replaced_volumes", "replicas", b"replicas", "smoke_test", b"smoke_test", "spared", b"spared", "untested", b"untested", "volumes", b"volumes", "was_stopped", b"was_stopped"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__replicas: _TypeAlias = _typing.Literal["replicas"]  # noqa: Y015
     _WhichOneofArgType__replicas: _TypeAlias = _typing.Literal["_replicas", b"_replicas"]  # noqa: Y015
@@ -6747,11 +6777,13 @@ class ReleaseCause(_message.Message):
     SERVICE_FIELD_NUMBER: _builtins.int
     TASK_ID_FIELD_NUMBER: _builtins.int
     RELEASE_FIELD_NUMBER: _builtins.int
+    OUTPUT_FIELD_NUMBER: _builtins.int
     code: _builtins.str
     message: _builtins.str
     service: _builtins.str
     task_id: _builtins.str
     release: _builtins.int
+    output: _builtins.str
     def __init__(
         self,
         *,
@@ -6760,10 +6792,11 @@ class ReleaseCause(_message.Message):
         service: _builtins.str = ...,
         task_id: _builtins.str = ...,
         release: _builtins.int = ...,
+        output: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["code", b"code", "message", b"message", "release", b"release", "service", b"service", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["code", b"code", "message", b"message", "output", b"output", "release", b"release", "service", b"service", "task_id", b"task_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

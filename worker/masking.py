@@ -1,7 +1,7 @@
 """Removes the values of a spec that may be passwords from the messages of other programs."""
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 
 from core.model.run_options import Hook, RunOptions
@@ -28,6 +28,14 @@ def masked_error(text: str, task: Task) -> str:
 def masked_output(text: str, spec: TaskSpec) -> str:
     """Return the output of a hook or a health check with names in place of the spec's values."""
     return _masked(text, spec, _distinct(_commands(spec)) | _variables(spec))
+
+
+def without_secrets(output: bytes, secrets: Iterable[bytes]) -> str:
+    """Return the output as text, with `***` in place of each line of the secrets."""
+    lines = {line.strip() for secret in secrets for line in secret.splitlines()} - {b""}
+    for line in sorted(lines, key=len, reverse=True):
+        output = output.replace(line, b"***")
+    return output.decode(errors="replace")
 
 
 def _masked(text: str, spec: TaskSpec, unquoted: Mapping[str, str]) -> str:

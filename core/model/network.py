@@ -158,6 +158,10 @@ class NetworkPeer:
     """If set, the peer is the node with this hostname, and exchanges probes with the node that receives the peer."""
     serves_old_clients: bool = False
     """Whether the container gets the connections of `NetworkService.old_clients`."""
+    release_id: str = ""
+    """See `Task.release_id`."""
+    serves_own_release: bool = False
+    """Whether the peers with the same `release_id` get this container in place of those that are `serving`."""
     responds_to_probes: bool = False
     """Whether the peer's node does. It is set only for tasks and partners."""
     zone: str = ""

@@ -65,6 +65,7 @@ class ReleaseOptions:
     inputs: ReleaseInputs | None = None
     is_strict: bool = False
     """Whether the release fails if it would be kept although paths became worse."""
+    skips_tests: bool = False
     images_from: str = ""
     """For a promotion: the `Release.name` of the other stack's release. The commit is then that release's."""
 
@@ -125,6 +126,12 @@ class ReleasedService:
     """Whether a deployment has found the service stopped. It starts the service, and its revert stops it again."""
     replaced_volumes: tuple[str, ...] = ()
     """For a migration: the volumes whose data was replaced after its last run."""
+    smoke_test: str = ""
+    """A `core.settings.releases.SmokeState`, if the service is a smoke test."""
+    awaits_tests: bool = False
+    """Whether its new tasks get no clients before the release's smoke tests have passed."""
+    untested: str = ""
+    """Why or when visitors can meet its new tasks before that."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,6 +150,8 @@ class ReleaseCause:
     task_id: str = ""
     release: int = 0
     """The number of the release that has superseded this one."""
+    output: str = ""
+    """The `TaskStatus.output` of a smoke test."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -388,6 +388,8 @@ class TaskStatus:
     """When the node last reported that the task's images were arriving, by its clock. It stays after they have."""
     code: str = ""
     """A StatusCode; empty for most statuses."""
+    output: str = ""
+    """The last lines of a smoke test that has failed, without its secrets and variables."""
 
     @property
     def killed_after(self) -> int:

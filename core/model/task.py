@@ -101,6 +101,12 @@ class Task:
     """Whether its service had the release policy `safe` when the task was allocated."""
     is_unproved: bool = False
     """Whether its release or update has yet to pass, so that it is the first to die for memory."""
+    release_id: str = ""
+    """The release with smoke tests that has started the task. Its tasks reach each other before clients do."""
+    is_untested: bool = False
+    """Whether the task gets no clients before its release's smoke tests have passed."""
+    withheld_until: int = 0
+    """When an untested task gets the clients anyway. Set once no other task serves them."""
     is_leaving: bool = False
     """Whether the task only runs on until another task of its slot does. See `manager.orchestrator.moves`."""
     is_standby: bool = False

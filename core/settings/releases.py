@@ -82,6 +82,20 @@ class Spared(StrEnum):
 FOR_DATA = (Spared.DATA, Spared.RETURNED)
 
 
+class SmokeState(StrEnum):
+    """What a release does with a smoke test. One that has failed is the release's cause."""
+
+    NOT_NEEDED = "not-needed"
+    SKIPPED = "skipped"
+    DUE = "due"
+    REPEATED = "repeated"
+    """A node's fault has spoilt the first run."""
+    PASSED = "passed"
+
+
+PENDING_TESTS = (SmokeState.DUE, SmokeState.REPEATED)
+
+
 class Pools(StrEnum):
     """The tasks that connection pools use after a switch."""
 
@@ -112,6 +126,7 @@ class Cause(StrEnum):
     """A node has run out of memory, and has killed a new task."""
     CANARY_FAILED = "canary-failed"
     ONE_SHOT_FAILED = "one-shot-failed"
+    SMOKE_TEST_FAILED = "smoke-test-failed"
     BACKUP_FAILED = "backup-failed"
     WRONG_PORT = "wrong-port"
     NOT_READY = "not-ready"

@@ -6,7 +6,7 @@ from functools import cached_property
 
 from core.model import ServiceSpec, TaskSpec
 from core.model.routes import Route
-from core.settings import outliers, quorum, updates, zones
+from core.settings import outliers, quorum, smoke_tests, updates, zones
 from core.settings.autoscale import Autoscale, kept_replicas, valid_autoscale
 from core.settings.canary import Canary, valid_canary
 from core.settings.cron import Cron, valid_cron
@@ -67,6 +67,11 @@ class ServiceSettings:
     @cached_property
     def sidecar(self) -> Sidecar | None:
         return valid_sidecar(self._labels)
+
+    @cached_property
+    def smoke_test(self) -> smoke_tests.SmokeTest | None:
+        found = smoke_tests.FAMILY.valid(self._labels)
+        return found if found and found.enabled else None
 
     @cached_property
     def updates(self) -> updates.Updates:

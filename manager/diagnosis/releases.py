@@ -8,6 +8,7 @@ from core.model import Expiry, Node, NodeState, Release, Service, Task
 from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, Cause, State
 from core.settings.stops import StopReason
+from manager.diagnosis.containers import quoted
 from manager.diagnosis.remedies import failed_at, was_ended_by_host
 from manager.finding import ROLLBACK_WARNING, Code, Finding, Severity, Subject, SubjectKind, whole_seconds
 from manager.rules.releases import (
@@ -35,6 +36,7 @@ def of_releases(view: View, now: int) -> Iterator[Finding]:
                 Code.RELEASE,
                 *found,
                 "see the stack's releases",
+                details=quoted("last output of the test", release.cause.output if release.cause else ""),
                 command=f"pyswarm stack releases {stack}",
                 subject=Subject(SubjectKind.STACK, stack),
                 services=tuple(sorted(services)),

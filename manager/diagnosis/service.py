@@ -7,6 +7,7 @@ from core.model import Service, ServiceMode, Task, UpdateState, UpdateStatus
 from core.settings.labels import NO_NODE, STACK, STOPPED
 from core.settings.releases import Revert
 from core.settings.routes import ROUTER_NAME, is_router
+from core.settings.service import settings_of
 from core.words import pluralize
 from manager.diagnosis import quorum, sidecars
 from manager.diagnosis.failures import failures, not_restarted
@@ -59,6 +60,10 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
     live = [task for task in view.tasks_of_service(service.id) if is_live(task)]
     if not live and (stopped := _stopped_by_migration(service)):
         return about(subject_of(service), [stopped])
+    if not live and service.release is not None and settings_of(service.spec).smoke_test:  # its release has the result
+        result = "passed" if has_completed(view, service) else "did not pass"
+        message = f"the smoke test {service.spec.name} {result} in release {service.release.number}"
+        return about(subject_of(service), [Finding(Code.NOT_RESTARTED, Severity.NOTE, message)])
     missing = [task for task in live if quorum.is_missing(view, service, task, now)]
     stuck = {other.id for task in live for other in stuck_successors(view, service, task)}  # `moves` reports these
     live = [task for task in live if task not in missing and task.id not in stuck]

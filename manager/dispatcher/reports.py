@@ -9,6 +9,8 @@ from core.codec import decode
 from core.errors import InvalidArgument, PermissionDenied
 from core.model import HiddenFiles, Task, TaskState, TaskStatus
 from core.settings.ready import MAX_OPEN_PORTS
+from core.settings.smoke_tests import MAX_OUTPUT
+from core.text import printable
 from manager.state.store import Transaction, View
 from proto import dispatcher_pb2 as pb
 
@@ -64,7 +66,7 @@ def _changes(status: TaskStatus, task: Task) -> bool:
 
 
 def size_of(status: TaskStatus) -> int:
-    texts = (status.message, status.err, *(port.name + port.host_ip for port in status.ports))
+    texts = (status.message, status.err, status.output, *(port.name + port.host_ip for port in status.ports))
     return sum(_bytes(text) for text in texts) + _PORT_SIZE * len(status.ports)
 
 
@@ -101,6 +103,8 @@ def _checked(status: TaskStatus) -> TaskStatus:
     texts = (text for port in status.ports for text in (port.name, port.host_ip))
     if len(status.ports) > _MAX_PORTS or any(_bytes(text) > _MAX_NAME for text in texts):
         raise InvalidArgument("a status has too many ports, or the name of a port is too long")
+    if status.output:
+        status = replace(status, output=printable(status.output)[-MAX_OUTPUT:])
     return replace(status, message=_shared(status.message[:MAX_TEXT]), err=status.err[:MAX_TEXT])
 
 

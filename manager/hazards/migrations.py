@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from core.model import Service, TaskState
 from core.settings.hazards import HazardCode
+from core.settings.service import settings_of
 from manager.hazards.proposal import Hazard, Proposal, services_named
 from manager.orchestrator.start_conditions import has_completed
 from manager.rules.releases import active_release, has_mark, restore_commands, services_of
@@ -40,7 +41,7 @@ def _on_interruption(name: str) -> str:
 
 
 def _is_one_shot(service: Service) -> bool:
-    return service.release is not None and service.release.is_one_shot
+    return service.release is not None and service.release.is_one_shot and not settings_of(service.spec).smoke_test
 
 
 def _is_working(view: View, service: Service) -> bool:

@@ -46,6 +46,7 @@ from manager.rules.clients import (
     with_withdrawals,
 )
 from manager.rules.encryption import can_encrypt, conversion_stage, is_converting
+from manager.rules.smoke_tests import serves_own_release
 from manager.rules.teams import shared_networks
 from manager.state.store import Event, EventKind, View
 
@@ -311,6 +312,9 @@ class NetworkTable:
             works = is_reachable(view, task)
             zone = zone_of(node) if prefers_zone(view.service(task.service_id)) else ""
             peers = peers_of(task, node, self._ingress, works and is_allowed, shared, works and is_former, zone)
+            for key in peers.keys() - self._ingress if task.release_id else ():
+                is_early = serves_own_release(view, task)
+                peers[key] = replace(peers[key], release_id=task.release_id, serves_own_release=is_early)
             peers = self._with_tunnel(peers, node)
         self._note_progress(task, self._peers.get(task.id, {}), peers, effect)
         is_withheld = peers and (task.is_bypassed or not is_allowed) and task.desired_state < TaskState.SHUTDOWN
@@ -353,7 +357,7 @@ class NetworkTable:
             tunnel = tunnel_of(node)
             peers[key] = replace(peers[key], tunnel=tunnel)
             if tunnel is None and self._networks[key].is_encrypted:
-                peers[key] = replace(peers[key], serving=False, serves_old_clients=False)
+                peers[key] = replace(peers[key], serving=False, serves_old_clients=False, serves_own_release=False)
         return peers
 
     def _tunnelled(self, network_ids: Iterable[str]) -> list[str]:

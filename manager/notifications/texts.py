@@ -8,7 +8,7 @@ from core.model import Alert, Notification, ServiceSpec
 from core.settings.labels import STACK
 from core.text import printable
 from core.words import shortened
-from manager.finding import Finding, Severity, SubjectKind
+from manager.finding import Code, Finding, Severity, SubjectKind
 from manager.notifications.causes import Problem
 from manager.rules.nodes import hostname_of
 from manager.state.store import View
@@ -90,7 +90,8 @@ def _paragraph(view: View, finding: Finding) -> str:
     Errors of engines, hooks and `backup-before` can quote a container's environment.
     """
     advice = finding.advice.removesuffix(finding.command)
-    text = "\n".join(filter(None, (finding.message, advice)))
+    output = finding.details if finding.code is Code.RELEASE else ()  # of a smoke test, which its node has masked
+    text = "\n".join(filter(None, (finding.message, *output, advice)))
     longest_first = sorted(_confidential(view, finding), key=len, reverse=True)
     for value in longest_first:
         if len(value) >= _SHORTEST_VALUE and value in text:

@@ -446,9 +446,12 @@ def _unplaceable_since(check: SlotCheck, task: Task, ended: Iterable[Task]) -> i
 
 
 def _has_started(view: View, task: Task) -> bool:
-    """Return whether the task and its sidecars have reached RUNNING. Sidecars that are not restarted never would."""
+    """Return whether the task and its sidecars have reached RUNNING, and wait for no smoke test.
+
+    Sidecars that are not restarted never would.
+    """
     group = (task, *filter(is_wanted, tasks_beside(view, task)))
-    return all(member.status.state is TaskState.RUNNING for member in group)
+    return not task.is_untested and all(member.status.state is TaskState.RUNNING for member in group)
 
 
 def _is_adopted(tx: Transaction, service: Service, task: Task, sidecar: Task) -> bool:

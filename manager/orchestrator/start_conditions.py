@@ -14,6 +14,7 @@ from core.model import (
 )
 from core.settings.service import settings_of
 from manager.rules.conditions import RUNS, Condition, condition_of
+from manager.rules.smoke_tests import as_tested
 from manager.rules.stopped import is_stopped, start_command
 from manager.rules.tasks import (
     ended_by_itself,
@@ -91,7 +92,7 @@ def _runs(view: View, task: Task, may_be_unhealthy: bool) -> bool:
 
     If `may_be_unhealthy` is true, also accept a completed task, and a task that is not healthy yet.
     """
-    if condition_of(view, task) in (RUNS if may_be_unhealthy else (Condition.SERVING,)):
+    if condition_of(view, as_tested(task)) in (RUNS if may_be_unhealthy else (Condition.SERVING,)):
         return True
     if not may_be_unhealthy:
         return False

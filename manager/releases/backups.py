@@ -117,7 +117,7 @@ def _labels_by_volume(view: View, specs: Iterable[ServiceSpec]) -> dict[str, dic
 
 
 def _is_migration(member: ReleasedService) -> bool:
-    return member.action != Action.REMOVE and (member.is_one_shot or member.had_completed)
+    return member.action != Action.REMOVE and (member.is_one_shot or member.had_completed) and not member.smoke_test
 
 
 def _volumes_of(view: View, spec: ServiceSpec) -> Iterator[Mounted]:

@@ -9,6 +9,7 @@ from core.settings.labels import STACK
 from core.settings.releases import ACTIVE, KEPT_RECORDS, State
 from manager.releases.expiry import remove_expired
 from manager.releases.renames import end_handovers
+from manager.releases.smoke_tests import admit_tasks
 from manager.releases.steps import Leader, Routing, advance, end_unless_begun
 from manager.releases.superseded import undo_unplaceable
 from manager.releases.switch.decisions import undo_failed_switches
@@ -23,6 +24,7 @@ from manager.rules.releases import (
     active_release,
     expiry_of,
     last_change,
+    newest_release,
     releases_of,
     removal_time,
     restorable,
@@ -120,6 +122,8 @@ class ReleaseSupervisor:
 
     def _advance(self, tx: Transaction, stack: str, now: int, may_expire: bool) -> None:
         may_go_on = advance(tx, stack, self._leader, now, may_expire)
+        if (release := newest_release(tx, stack)) is not None and release.state not in ACTIVE:
+            may_go_on |= admit_tasks(tx, release, {}, now)
         if _mark_proved(tx, stack) or may_go_on:
             self._paused_until = now + MILLISECOND  # the next step gets a log entry of its own
             self._due[stack] = self._paused_until

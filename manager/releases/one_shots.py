@@ -1,6 +1,7 @@
 """Services that run to completion, such as migrations."""
 
 from core.model import Service, Task, TaskState
+from core.settings.service import settings_of
 from core.settings.stops import StopReason
 from manager.orchestrator.start_conditions import has_completed
 from manager.rules.releases import services_of
@@ -25,8 +26,8 @@ def is_busy(view: View, service: Service) -> bool:
 
 
 def busy_one_shots(view: View, stack: str) -> list[Service]:
-    """Return the one-shot services that a release has started, and that still run."""
-    services = services_of(view, stack).values()
+    """Return the one-shot services that a release has started, and that still run. Nothing waits for a smoke test."""
+    services = (item for item in services_of(view, stack).values() if not settings_of(item.spec).smoke_test)
     return [item for item in services if item.release and item.release.is_one_shot and is_busy(view, item)]
 
 
@@ -36,7 +37,7 @@ def halt_one_shots(tx: Transaction, stack: str, stops_running: bool = False) -> 
         if service.release is None or not service.release.is_one_shot or has_completed(tx, service):
             continue
         for task in list(tx.tasks_of_service(service.id)):
-            if is_live(task) and (stops_running or not _was_started(tx, task)):
+            if is_live(task) and (stops_running or settings_of(task.spec).smoke_test or not _was_started(tx, task)):
                 stop(tx, task, StopReason.RELEASE_ENDED)
         if not service.halted:
             tx.change(service, halted=True)

@@ -122,8 +122,9 @@ def _is_cause(release: Release, name: str) -> bool:
 
 
 def _is_suspect(release: Release, name: str) -> bool:
-    """Return whether the service may have made the release fail. The routes' errors can come from any service."""
-    return _is_cause(release, name) or (release.cause is not None and release.cause.code == Cause.ERRORS)
+    """Return whether the service may have made the release fail. Failed requests can come from any service."""
+    has_failed_requests = release.cause is not None and release.cause.code in (Cause.ERRORS, Cause.SMOKE_TEST_FAILED)
+    return _is_cause(release, name) or has_failed_requests
 
 
 def _with_converting_groups(view: View, release: Release, reverted: Mapping[str, ReleasedService]) -> Release:

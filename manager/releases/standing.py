@@ -28,6 +28,8 @@ class Standing:
     """Whether the new tasks have the clients; None unless old and new tasks run side by side for a switch."""
     can_switch: bool = False
     """Whether all new tasks of a switch are ready, and the old ones still have the clients."""
+    is_testable: bool = False
+    """Whether its first new tasks are ready, and only wait for the smoke tests. In a switch, all must be."""
     pools: Pools | None = None
     """Which tasks the clients with open connections use after the switch; None if no node has reported any."""
     unplaceable: Sequence[str] = ()

@@ -26,6 +26,7 @@ from manager.releases.plan.release import with_credentials
 from manager.releases.plan.services import method_of
 from manager.releases.renames import hand_over, takes_over
 from manager.releases.restarts import force_update_of, refill
+from manager.releases.smoke_tests import admit_tasks, judge_tests
 from manager.releases.sparing import stays_broken, with_returned, with_spared
 from manager.releases.standing import READY, Standing
 from manager.releases.stopping import start_stopped, stop_service
@@ -123,10 +124,15 @@ def _advance(
     if pending_backups(release) and _back_up(tx, release, leader.ids, now):
         return True
     standings = Judge(tx, release, routing, now, rounds).standings()
+    cause = _first_cause(standings)
+    if (cause is None or release.state == State.REVERTING) and admit_tasks(tx, release, standings, now):
+        return True
     if release.state == State.REVERTING:
         return _advance_revert(tx, release, standings, leader.ids, now, may_expire)
     mark = tx.mark
-    cause = _first_cause(standings)
+    cause = cause or judge_tests(tx, release)
+    if tx.mark > mark:
+        return True
     if cause is None and leader.watches is not None and release.watch is not None and not release.watch.is_over:
         cause = leader.watches.judge(tx, release, standings, now)
     if cause is None and release.state == State.RUNNING:
@@ -308,7 +314,7 @@ def _update(
     spec = with_credentials(spec, current=service.spec, view=tx)  # the service has the newest login
     force_update = force_update_of(release, spec, service)
     is_due_again = bool(member.replaced_volumes) and not is_revert and not spec.mode.is_job
-    if is_due_again or (member.is_one_shot and _must_run_again(tx, service, spec)):
+    if is_due_again or member.smoke_test or (member.is_one_shot and _must_run_again(tx, service, spec)):
         force_update += 1
     spec = replace(spec, task=replace(spec.task, force_update=force_update))
     is_return = is_revert or release.is_rollback

@@ -50,6 +50,7 @@ from manager.rules.releases import (
     services_of,
     unpacked,
 )
+from manager.rules.smoke_tests import pending_tests
 from manager.scheduler.memory import MemoryUse
 from manager.state.store import Transaction, View
 from manager.storage.target_secrets import check_target_secret
@@ -190,13 +191,15 @@ def _store_release(
     objects = tuple(filter(None, (*networks, *(_store_file(tx, spec, ids, now) for spec in _files(request)))))
     release = replace(plan_release(tx, request, memory), id=release_id, objects=objects)
     expiry = next_expiry(tx, request, expiry, unpacked(release.specs).wanted.values(), now)
-    skipped = tuple(member.name for member in release.services if member.action == Action.SKIP)
+    skipped = tuple(
+        member.name for member in release.services if member.action == Action.SKIP and not member.smoke_test
+    )
     logins = store_logins(tx, release)
     has_only_logins = bool(logins) and only_repeats(tx, release)
     if ending is not None and has_only_logins and not objects and _has_same_specs(release, ending):
         tx.rollback(mark)  # a new login must not end the release early
         active, logins = ending, store_logins(tx, release)
-    if active is not None and active.state != State.REVERTING and _has_same_specs(release, active):
+    if active is not None and _can_join(release, active):
         set_expiry(tx, stack, expiry)
         return ReleaseResult(Outcome.JOINED, active, objects + logins, skipped)
     if active is None and (not changed_services(release) or has_only_logins):
@@ -246,6 +249,11 @@ def _store_network(tx: Transaction, stack: str, spec: NetworkSpec, ids: IdSource
     validate_network_spec(spec)
     create_network(tx, new_id := ids(), spec)
     return ReleasedObject("network", spec.name, new_id, is_new=True)
+
+
+def _can_join(release: Release, active: Release) -> bool:
+    cuts_tests_short = release.options.skips_tests and bool(pending_tests(active))
+    return active.state != State.REVERTING and not cuts_tests_short and _has_same_specs(release, active)
 
 
 def _has_same_specs(release: Release, other: Release) -> bool:

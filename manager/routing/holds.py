@@ -123,7 +123,7 @@ def _has_crashed_in_release(view: View, service: Service, task: Task) -> bool:
 
 def _has_served(view: View, task: Task) -> bool:
     """Return whether the task has been ready. One that runs may still wait for the first start of its sidecars."""
-    if not _has_run(task):
+    if not _has_run(task) or task.is_untested:
         return False
     sidecars = tasks_beside(view, task)
     return not is_live(task) or task.status.err != "" or all(map(_has_run, sidecars)) or any(map(is_dead, sidecars))

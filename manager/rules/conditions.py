@@ -14,7 +14,7 @@ from manager.state.store import View
 
 class Condition(Enum):
     STARTING = auto()
-    """The task has not become ready yet. It may still lack a node."""
+    """The task has not become ready yet. It may still lack a node, or wait for a smoke test."""
     SERVING = auto()
     UNHEALTHY = auto()
     """The task runs, but fails its health check, or lacks a sidecar that shares its network."""
@@ -56,7 +56,7 @@ def group_serves(view: View, task: Task) -> bool:
 
 
 def _reported_condition(view: View, task: Task) -> Condition:
-    if task.status.state < TaskState.RUNNING:
+    if task.status.state < TaskState.RUNNING or task.is_untested:
         return Condition.STARTING
     if task.status.err or not may_serve(view, task):
         return Condition.UNHEALTHY

@@ -35,6 +35,8 @@ class MemberIndex:
         self.removed_last = frozenset(member.name for member in members if member.is_removed_last)
         self.in_conflict = tuple(member.name for member in members if member.conflict)
         """The names of the services that are removed before the others change."""
+        self.tests = tuple(member for member in self.changed if member.smoke_test)
+        """The smoke tests that the release runs."""
         self.has_removals = any(member.action == Action.REMOVE for member in members)
         self.unplaceable = tuple(member.name for member in members if member.plan and member.plan.unplaceable)
         self.lasting = frozenset(member.name for member in members if not (member.is_one_shot or member.had_completed))

@@ -4,7 +4,19 @@ from typing import NamedTuple
 
 from core import model
 from core.model.routes import Route
-from core.settings import autoscale, canary, cron, outliers, quorum, ready, sidecars, updates, volumes, zones
+from core.settings import (
+    autoscale,
+    canary,
+    cron,
+    outliers,
+    quorum,
+    ready,
+    sidecars,
+    smoke_tests,
+    updates,
+    volumes,
+    zones,
+)
 from core.settings.label_families import AnyFamily
 
 
@@ -99,6 +111,7 @@ LABELS = {
         quorum.FAMILY,
         ready.FAMILY,
         sidecars.FAMILY,
+        smoke_tests.FAMILY,
         updates.FAMILY,
         zones.FAMILY,
     )

@@ -12,6 +12,7 @@ from core.model import (
     TaskState,
 )
 from core.settings.routes import is_router
+from core.settings.service import settings_of
 from manager.rules.nodes import must_leave
 from manager.rules.sidecars import main_task_of
 from manager.rules.tasks import ended_by_itself, label_of, newest, was_placed
@@ -50,7 +51,7 @@ def silence_endured_by(view: View, task: Task) -> Silence:
 def is_irreplaceable(view: View, task: Task) -> bool:
     """Return whether no task on another node could continue the task's work."""
     service = _main_service_of(view, task)
-    if service is None:
+    if service is None or settings_of(task.spec).smoke_test:  # its release repeats a test
         return False
     if is_router(task):  # a new router could not reach the last tasks on the silent node, which does not know it
         return True

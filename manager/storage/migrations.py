@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from core.model import DependencyCondition, HostPath, Service, Task, TaskState, Volume
 from core.settings.labels import STACK
 from core.settings.one_offs import ONE_OFF
+from core.settings.service import settings_of
 from manager.finding import Code, Finding, Severity
 from manager.orchestrator.start_conditions import has_completed
 from manager.rules.bindings import bindings_of, size_of
@@ -22,7 +23,7 @@ def replaced_volumes(view: View, service: Service) -> tuple[str, ...]:
     if ONE_OFF in service.spec.labels or service.cron is not None or is_sidecar(service) or is_stopped(view, service):
         return ()
     tasks = list(view.tasks_of_service(service.id))
-    if any(map(is_live, tasks)) or not has_completed(view, service):
+    if any(map(is_live, tasks)) or not has_completed(view, service) or settings_of(service.spec).smoke_test:
         return ()
     ended_at = max((_end_of(task) for task in tasks if task.status.state is TaskState.COMPLETE), default=0)
     users = _data_users(view, service) if ended_at else []

@@ -7,13 +7,13 @@ from typing import Any
 
 from core.settings import outliers, quorum, ready, updates, volumes, zones
 from core.settings.label_families import Family, Setting
-from pyswarm.client.inputs.families import FAMILIES
+from pyswarm.client.inputs.families import FAMILIES, WITH_FLAGS
 from scripts.reference.markdown import code, table
 
 
 def blocks() -> Iterator[str]:
     of_services = (
-        (code(row.label), code(f"--{row.flag}"), code(f"{family.key}.{key}"))
+        (code(row.label), code(f"--{row.flag}") if family in WITH_FLAGS else "", code(f"{family.key}.{key}"))
         for family in FAMILIES
         for key, row in family.settings.items()
     )

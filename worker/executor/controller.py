@@ -47,6 +47,7 @@ from worker.executor.pulls import Pulls, ignore_error
 from worker.executor.readiness import ReadinessCheck
 from worker.executor.sharing import as_sidecar, has_volumes, with_hostname, with_shareable_ipc
 from worker.executor.signals import handles_stop, repeating_discarded_stop
+from worker.executor.smoke_tests import last_output
 from worker.executor.sockets import SocketMounts, has_binds
 from worker.executor.start_writes import IsConverting, finish_conversion, reporting_writes
 from worker.executor.templates import Templates
@@ -247,6 +248,8 @@ class ContainerController:
             set_oom_scores(self._task, status.container)
         if is_router(self._task) and (router := self._observed.container) is not None:
             await self._check(container, await supervise(self._proxy(), self._task.id, router, container.ended))
+        if (test := settings_of(self._task.spec).smoke_test) is not None:
+            await self._wait_for_test(container, test.timeout)
         check = self._readiness_check()
         watching = asyncio.create_task(keep_running("the watch of a task's ports", partial(self._watch_ports, check)))
         try:
@@ -255,6 +258,19 @@ class ContainerController:
         finally:
             watching.cancel()
         await self._check(container)
+
+    async def _wait_for_test(self, container: Container, timeout: int) -> None:
+        """Wait for the end of a smoke test. Raise TaskError after `timeout` (ns)."""
+        await asyncio.wait([container.ended], timeout=timeout / SECOND)
+        if not container.ended.done():
+            await self._keep_output()
+            advice = "if it only needs more time, raise `timeout` in x-smoke-test"
+            raise TaskError(f"it has not ended within {format_duration(timeout)}; {advice}")
+
+    async def _keep_output(self) -> None:
+        if settings_of(self._task.spec).smoke_test is not None:
+            output = await last_output(self._task, self.logs, self._shared.files)
+            self._observed = dataclasses.replace(self._observed, output=output)
 
     async def until_idle(self) -> None:
         container = await self._find()
@@ -498,6 +514,7 @@ class ContainerController:
             self._was_interrupted = container.was_signalled or container.ended_with_host
             self._record_exit(container, code)
             if code:
+                await self._keep_output()
                 cause = _HOST_RESTARTED if container.ended_with_host else await self._containers.why_ended(container)
                 if cause == OUT_OF_MEMORY:
                     is_of_host = await asyncio.to_thread(was_killed_within_limit, container.id)

@@ -87,6 +87,11 @@ class TaskFiles:
             await self.remove(task.id)
             raise
 
+    async def secrets_of(self, task: Task) -> list[bytes] | None:
+        """Return the data of the task's secrets; None if the node no longer has one of them."""
+        items = [await self._secrets_and_configs.get(key_of(item)) for item in task.spec.container.secrets]
+        return [item.spec.data for item in items if item] if all(items) else None
+
     async def provide_folder(self, task_id: str, size: int, files: int) -> None:
         """Mount a writable tmpfs for a task without secrets and configs, unless it exists. Raises TaskError."""
         try:

@@ -13,7 +13,7 @@ from pathlib import Path
 from core.files import make_private_folder
 from core.model import Hook, Task, TaskSpec
 from worker.executor.execs import Execs, UnknownExec
-from worker.masking import masked_output
+from worker.masking import masked_output, without_secrets
 from worker.task_errors import TaskError
 
 _SUCCEEDED = "succeeded"
@@ -121,10 +121,8 @@ def _write(record: Path, known: dict[str, str]) -> None:
 def _shown(output: bytes, spec: TaskSpec, secrets: Iterable[Path]) -> str:
     """Return the end of `output` as one line. The managers store it, so replace the lines of secrets."""
     try:
-        lines = {line.strip() for secret in secrets for line in secret.read_bytes().splitlines()} - {b""}
+        text = without_secrets(output, [secret.read_bytes() for secret in secrets])
     except OSError:
         return ""
-    for line in sorted(lines, key=len, reverse=True):
-        output = output.replace(line, b"***")
-    text = " ".join(masked_output(output.decode(errors="replace"), spec).split())
+    text = " ".join(masked_output(text, spec).split())
     return "".join(filter(str.isprintable, text[-_SHOWN_OUTPUT:]))

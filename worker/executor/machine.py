@@ -47,6 +47,8 @@ class Observed:
     readiness: Readiness | None = None
     code: str = ""
     """The StatusCode for `reason`, if one applies."""
+    output: str = ""
+    """See `TaskStatus.output`."""
 
 
 _WAIT = Step(Call.WAIT, TaskState.COMPLETE, "finished")
@@ -100,6 +102,7 @@ def failed(status: TaskStatus, reason: str, observed: Observed, now: int) -> Tas
         timestamp=now,
         state=TaskState.REJECTED if not_started else TaskState.FAILED,
         err=reason,
+        output=observed.output,
         container=observed.container or status.container,
         readiness=observed.readiness or status.readiness,
     )

@@ -247,6 +247,7 @@ def _add_subnets(elements: _Elements, network: KnownNetwork) -> None:
 def _add_virtual_ips(elements: _Elements, chains: _Chains, network: KnownNetwork, local: Sequence[NetworkPeer]) -> None:
     """Add a chain for each virtual IP, and the elements that lead to it. `local` has the peers on this node."""
     bridge = _quoted_bridge(network)
+    in_releases = [peer for peer in local if peer.release_id]
     for service in network.services.values():
         peers = () if network.settings.ingress else network.backends(service.service_id)
         for virtual_ip in service.virtual_ips:
@@ -255,7 +256,11 @@ def _add_virtual_ips(elements: _Elements, chains: _Chains, network: KnownNetwork
             if not peers and not network.settings.ingress:
                 forwarding = (*_to_itself(local, service.service_id, version), *forwarding)
             chain = _chain(virtual_ip)
-            chains[chain] = (*_to_old_backends(network, service, local, version), *forwarding)
+            chains[chain] = (
+                *_to_old_backends(network, service, local, version),
+                *_to_new_backends(network, service, in_releases, version),
+                *forwarding,
+            )
             elements[f"addresses{version}"][virtual_ip] = ""
             elements[f"virtual_ips{version}"][f"{bridge} . {virtual_ip}"] = ""
             elements[f"services{version}"][f"{bridge} . {virtual_ip}"] = f"jump {chain}"
@@ -313,6 +318,16 @@ def _to_old_backends(
     for address in _addresses(clients, version):
         for rule in _forward_to(targets):
             yield f"{_PROTOCOLS[version]} saddr {address} {rule}"
+
+
+def _to_new_backends(
+    network: KnownNetwork, service: NetworkService, clients: Iterable[NetworkPeer], version: int
+) -> Iterator[str]:
+    """Yield rules that send the connections of a release's tasks to the containers that wait for its smoke tests."""
+    for client in clients:
+        if targets := _addresses(network.backends_in_release(service.service_id, client), version):
+            for address, rule in product(_addresses([client], version), _forward_to(targets)):
+                yield f"{_PROTOCOLS[version]} saddr {address} {rule}"
 
 
 def _addresses(peers: Iterable[NetworkPeer], version: int) -> tuple[str, ...]:

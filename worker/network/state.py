@@ -25,12 +25,17 @@ class KnownNetwork:
     services: Mapping[str, NetworkService] = field(default_factory=dict)
 
     _backends: Mapping[str, Sequence[NetworkPeer]] = field(init=False, repr=False, compare=False)
+    _in_releases: Mapping[tuple[str, str], Sequence[NetworkPeer]] = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
         found: dict[str, list[NetworkPeer]] = {}
+        in_releases: dict[tuple[str, str], list[NetworkPeer]] = {}
         for peer in self.peers.values():
             if peer.serving:
                 found.setdefault(peer.service_id, []).append(peer)
+            elif peer.serves_own_release:
+                in_releases.setdefault((peer.service_id, peer.release_id), []).append(peer)
+        object.__setattr__(self, "_in_releases", in_releases)
         object.__setattr__(self, "_backends", found)
 
     @property
@@ -60,6 +65,10 @@ class KnownNetwork:
             return ()
         own = [peer for peer in self.peers.values() if peer.service_id == service.service_id]
         return [peer for peer in own if peer.serves_old_clients]
+
+    def backends_in_release(self, service_id: str, client: NetworkPeer) -> Sequence[NetworkPeer]:
+        """Return the containers that `client` gets in place of `backends`, because its release has started them."""
+        return self._in_releases.get((service_id, client.release_id), ())
 
     def as_object(self) -> Network:
         """Return the network as a `Network`, without the version and other fields that only managers use."""

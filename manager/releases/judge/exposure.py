@@ -97,7 +97,8 @@ def _is_starting(view: View, member: ReleasedService, service: Service | None, s
     if standing.progress is not Progress.UPDATING or standing.can_switch or service.wait_reason or is_sidecar(service):
         return False
     is_canary = service.trial is not None and not service.trial.is_switch
-    if is_canary or (standing.status is not None and any(slot.failures for slot in standing.status.slots)):
+    is_failing = standing.status is not None and any(slot.failures for slot in standing.status.slots)
+    if is_canary or is_failing or standing.is_testable:
         return False
     return member.action == Action.CREATE or _is_server(view, service)
 

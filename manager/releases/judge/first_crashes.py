@@ -45,12 +45,12 @@ def _ready_times(view: View, service: Service, now: int) -> Iterator[int]:
     is_one_shot = service.release is not None and service.release.is_one_shot
     for slot in status.slots:
         task = slot.task
-        is_busy = not is_dead(task) and (is_one_shot or _has_not_opened_its_port(task))
+        is_busy = not is_dead(task) and (is_one_shot or has_not_opened_its_port(task))
         is_ready = slot.is_done and not is_busy and task.meta.version != PENDING
         yield task.meta.updated_at if is_ready else now
 
 
-def _has_not_opened_its_port(task: Task) -> bool:
+def has_not_opened_its_port(task: Task) -> bool:
     """Return whether a server does not listen yet. Without a health check, its first task runs before it does."""
     readiness = task.status.readiness
     is_server = settings_of(task.spec).ready.ports or is_store(task.spec.container.image, ())

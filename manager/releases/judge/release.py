@@ -17,6 +17,7 @@ from manager.orchestrator.rollout import DEFAULT_MONITOR
 from manager.orchestrator.update_status import config_of, has_unfinished_revert
 from manager.releases.backups import last_backup_progress
 from manager.releases.judge.exposure import with_waits_for_servers
+from manager.releases.judge.first_crashes import has_not_opened_its_port
 from manager.releases.judge.rounds import Rounds
 from manager.releases.judge.service import ServiceJudge
 from manager.releases.one_shots import busy_one_shots
@@ -226,15 +227,22 @@ class Judge:
 
     def _awaited_by(self, member: ReleasedService, spec: ServiceSpec, unplaceable: list[str]) -> list[str]:
         """Return the names of the services for which a service must wait before it gets `spec`."""
-        awaits = [] if self._waits_by_itself(spec) else member.awaits
+        awaits = [] if self._waits_by_itself(spec) and not member.smoke_test else member.awaits
         names = [name for name in self._members.in_conflict if self._standings[name].progress is not Progress.DONE]
-        names += [name for name in awaits if self._standings[name].progress not in READY]
+        names += [name for name in awaits if not self._is_ready_for(member, self._standings[name])]
         names += [name for name in (*member.awaits, *member.after) if self._standings[name].waits_for]
         names += [name for name in (*member.awaits, *member.after) if self._has_room_of(member, name)]
         names += self._port_holders(spec)
         names += [f"a node for {name}" for name in unplaceable]
         names += [f"the move of {name}" for name in self._moves_in_outage(self._services.get(member.name))]
         return list(dict.fromkeys(names))
+
+    def _is_ready_for(self, member: ReleasedService, awaited: Standing) -> bool:
+        """Return whether `member` may begin. A test has one try, so it gives a server time to open its port."""
+        if member.smoke_test and awaited.progress is Progress.WATCHING and awaited.status is not None:
+            is_opening = any(has_not_opened_its_port(slot.task) for slot in awaited.status.slots)
+            return self._release.watch is not None and not is_opening
+        return awaited.progress in READY or awaited.is_testable
 
     def _unplaceable(self) -> Iterator[str]:
         """Yield the services that still have no node, and so would revert the release. Nothing undoes a migration."""

@@ -19,7 +19,7 @@ from core.model import (
     UpdateStatus,
 )
 from core.settings import ready
-from core.settings.releases import NO_LIMIT, Action, Cause, Method, Pools, Progress, State
+from core.settings.releases import NO_LIMIT, Action, Cause, Method, Pools, Progress, SmokeState, State
 from core.settings.service import settings_of
 from core.timing import RETRY_LIMIT
 from core.units import format_duration
@@ -47,7 +47,8 @@ from manager.rules.conditions import serving_tasks
 from manager.rules.images import last_fetch
 from manager.rules.release_contents import index_of
 from manager.rules.releases import count_of, has_same_settings, is_first, unpacked
-from manager.rules.sidecars import is_sidecar
+from manager.rules.sidecars import is_sidecar, sidecars_run
+from manager.rules.smoke_tests import is_testable, untested_tasks
 from manager.rules.stopped import is_stopped
 from manager.rules.tasks import host_of, is_dead, is_dirty, is_wanted, label_of, newest, replicas_of
 from manager.rules.transfers import last_wait_for_data
@@ -94,10 +95,16 @@ class ServiceJudge:
 
     def standing(self, routes: RouteCheck) -> Standing:
         standing = self._while_updating()
+        if self._member.smoke_test == SmokeState.PASSED:
+            return replace(standing, progress=Progress.DONE)
+        if self._member.smoke_test:  # manager.releases.smoke_tests judges it
+            return replace(standing, progress=Progress.FAILED) if self._release.cause else standing
         if self._needs_no_further_task() or self._only_lacks_nodes():
             return replace(standing, progress=Progress.DONE)
         if cause := self._cause_of_failure():
             return replace(standing, progress=Progress.FAILED, cause=cause)
+        if untested := untested_tasks(self._view, self._service):
+            return replace(standing, is_testable=self._are_testable(untested))
         if not self._tasks_are_ready():
             return standing
         # A revert cannot correct a route.
@@ -284,6 +291,11 @@ class ServiceJudge:
 
     def _is_late(self, since: int) -> bool:
         return is_past_timeout(self._release, self._now) and self._now - since >= RETRY_LIMIT
+
+    def _are_testable(self, untested: list[Task]) -> bool:
+        own = (task for task in untested if task.release_id == self._release.id and not self._lacks_port(task))
+        ready = {task.slot for task in own if is_testable(self._view, task) and sidecars_run(self._view, task)}
+        return len(ready) >= (replicas_of(self._service) if is_switching(self._service) else 1)
 
     def _tasks_are_ready(self) -> bool:
         status = self._status

@@ -7,5 +7,5 @@
 `manager.rules.update_order`, because reverts and moves need it too. `room.py` tries the result with the scheduler's
 dry run, and gives up overlaps that do not fit; `manager/server/measuring.py` asks the nodes for the memory that it
 counts. `services.py` puts these together. The release stores the result, and the orchestrators follow it.
-`outages.py` words its announcements.
+`outages.py` words its announcements. `smoke_tests.py` chooses the tests, and the services that wait for them.
 """

@@ -22,7 +22,7 @@ def in_order(
     prerequisites are left out if they would close a cycle.
     """
     members = {member.name: member for member in changed if member.action != Action.REMOVE}
-    dependencies = _Dependencies(specs)
+    dependencies = Dependencies(specs)
     graph = _Graph(members)
     one_shots = {name for name, member in members.items() if member.is_one_shot}
     for name in members:
@@ -49,6 +49,10 @@ def in_order(
         for other in sorted(members.keys() & set(member.after)):
             graph.add(graph.after, name, other)
     cron_jobs = [name for name in members if is_safe and settings_of(specs[name]).cron]
+    tests = [name for name, member in members.items() if member.smoke_test]
+    for name, other in product(tests, members):
+        if not members[other].smoke_test and not settings_of(specs.get(dependencies.mains[other], specs[other])).cron:
+            graph.add(graph.awaits, name, other)
     for name, other in product(cron_jobs, sorted(one_shots)):
         graph.add(graph.awaits, name, other)  # otherwise a run could have the new code before its migration
     removals = [member for member in changed if member.action == Action.REMOVE]
@@ -59,7 +63,7 @@ def in_order(
     ]
 
 
-class _Dependencies:
+class Dependencies:
     """The `depends_on` of a stack. A group is replaced as a whole, so each of its services has those of all."""
 
     def __init__(self, specs: Mapping[str, ServiceSpec]) -> None:
@@ -75,6 +79,15 @@ class _Dependencies:
 
     def nearest(self, name: str, wanted: Collection[str]) -> list[str]:
         return sorted(_nearest(name, self._direct, wanted))
+
+    def reached(self, name: str, through: Collection[str]) -> set[str]:
+        """Return the services on which `name` depends, directly or `through` these, each with its whole group."""
+        mains = [self.mains[name]]
+        for main in mains:
+            if main == mains[0] or main in through:
+                mains += {self.mains[other] for other in self._direct(main) if other in self.mains}.difference(mains)
+        found = set(mains[1:])
+        return {other for other, main in self.mains.items() if main in found}
 
     def _direct(self, name: str) -> Collection[str]:
         return self._of_groups.get(self.mains.get(name, ""), ())

@@ -74,7 +74,7 @@ def _of_restart(change: GroupChange, plan: UpdatePlan) -> _Outage | None:
     """Return None if the service has no clients, or is down already. For one replica, the plan's line says it all."""
     spec = change.service.spec
     running = [task for task in change.old_tasks.values() if task.status.state is TaskState.RUNNING]
-    if plan.key == REPLICAS_KEY or not running or not _has_clients(spec, running):
+    if plan.key == REPLICAS_KEY or not running or not has_clients(spec, running):
         return None
     return _Outage(_subject(change.view, spec), _obstacles(change, plan))
 
@@ -103,7 +103,7 @@ def _obstacles(change: GroupChange, plan: UpdatePlan) -> list[Obstacle]:
     return obstacles
 
 
-def _has_clients(spec: ServiceSpec, running: Sequence[Task]) -> bool:
+def has_clients(spec: ServiceSpec, running: Sequence[Task]) -> bool:
     settings = settings_of(spec)
     listens = any(task.status.readiness and task.status.readiness.open_ports for task in running)
     return bool(listens or settings.ready.ports or settings.routes or ports_of(spec))

@@ -29,9 +29,10 @@ from manager.releases.backups import planned_backups
 from manager.releases.external import with_newest_external
 from manager.releases.one_shots import ran_to_completion
 from manager.releases.plan.defaults import with_default_orders
-from manager.releases.plan.order import in_order
+from manager.releases.plan.order import Dependencies, in_order
 from manager.releases.plan.removals import with_removal_times
 from manager.releases.plan.services import with_plans
+from manager.releases.plan.smoke_tests import action_of_test, check_smoke_test, with_tested_services
 from manager.releases.restarts import left_off, restarted_specs
 from manager.routing.route_checks import with_route_ports
 from manager.rules.closed_ports import check_not_only_opening, with_closed_ports
@@ -107,7 +108,7 @@ def plan_release(view: View, request: ReleaseRequest, memory: MemoryUse) -> Rele
         backups=planned_backups(view, changed, plan.wanted, request.is_rollback),
         watch=watch,
     )
-    return with_plans(view, release, memory) if watch is not None else release
+    return with_tested_services(view, with_plans(view, release, memory)) if watch is not None else release
 
 
 def _with_commit_of_first(options: ReleaseOptions, releases: Iterator[Release]) -> ReleaseOptions:
@@ -151,8 +152,16 @@ class _Plan:
         # Only new files can turn a one-shot service into another kind.
         former_one_shots = _present_one_shots(services) - self._after.keys()
         one_shots = _one_shots(self.wanted.values()) | former_one_shots
-        for name in sorted({*self.wanted, *current, *inherited}):
+        for name in self._after:
+            with about_service(name):
+                check_smoke_test(self.wanted[name], self.wanted)
+        self._tests = {name for name, spec in self.wanted.items() if settings_of(spec).smoke_test}
+        for name in [*sorted({*self.wanted, *current, *inherited} - self._tests), *sorted(self._tests)]:
             self._add(name, services.get(name), name in one_shots)
+
+    def _tests_a_change(self, test: str) -> bool:
+        tested = Dependencies(self.wanted).reached(test, through=self.wanted) - self._tests
+        return count_of(self.wanted[test]) > 0 and any(member.name in tested for member in self.changed)
 
     def _add(self, name: str, service: Service | None, is_one_shot: bool) -> None:
         had_completed = service is not None and ran_to_completion(self._view, service)
@@ -166,6 +175,9 @@ class _Plan:
             action = Action.RUN
         if runs_once and self._request.is_rollback and not self._request.run_jobs:
             action = _WITHOUT_RUN.get(action, action)
+        smoke_test = ""
+        if name in self._tests:
+            action, smoke_test = action_of_test(self._request, action, self._tests_a_change(name))
         earlier = self._earlier_spec(name, service, action, runs_once)
         if action in _UNCHANGED and service is not None:
             self.wanted[name] = with_credentials(service.spec, current=self.wanted.get(name), view=self._view)
@@ -176,6 +188,7 @@ class _Plan:
             action = Action.REMOVE if service is None else Action.RUN
         replicas = count_of(service.spec) if service else None
         member = ReleasedService(name, action, is_one_shot, had_completed, replicas=replicas, was_stopped=was_stopped)
+        member = replace(member, smoke_test=smoke_test)
         if action not in _UNCHANGED:
             self.changed.append(replace(member, after=self._after.get(name, ()), replaced_volumes=replaced))
             if earlier is not None:
@@ -238,7 +251,7 @@ def _found_stopped(view: View, request: ReleaseRequest, goal: _Goal, services: M
 
 
 def _one_shots(specs: Collection[ServiceSpec]) -> set[str]:
-    """Return the names of the jobs without a schedule, and of the services whose completion another one awaits."""
+    """Return the names of the jobs without a schedule, the smoke tests, and the services that others await to end."""
     awaited = {
         item.service
         for spec in specs
@@ -248,7 +261,8 @@ def _one_shots(specs: Collection[ServiceSpec]) -> set[str]:
     return {
         spec.name
         for spec in specs
-        if (spec.mode.is_job or spec.name in awaited) and not (settings_of(spec).cron or settings_of(spec).sidecar)
+        if spec.mode.is_job or spec.name in awaited or settings_of(spec).smoke_test
+        if not (settings_of(spec).cron or settings_of(spec).sidecar)
     }
 
 

@@ -18,6 +18,7 @@ from manager.routing.requests.baseline import Baseline
 from manager.routing.requests.request_log import RequestLog, from_sums
 from manager.routing.traffic import Traffic
 from manager.rules.releases import changed_services, is_first, services_of
+from manager.rules.smoke_tests import pending_tests
 from manager.rules.worse_paths import broken_paths, describe_paths
 from manager.state.store import Transaction, View
 
@@ -183,7 +184,7 @@ def running_watch_time(release: Release, standings: Mapping[str, Standing]) -> i
     """Return the planned length (ns) of the watch, while all services have their new version; else 0."""
     if release.state != State.RUNNING or release.watch is None or release.watch.is_over or is_first(release):
         return 0
-    return _duration(standings) if has_all_servers(release, standings) else 0
+    return _duration(standings) if has_all_servers(release, standings) and not pending_tests(release) else 0
 
 
 def _duration(standings: Mapping[str, Standing]) -> int:

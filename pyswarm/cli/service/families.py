@@ -10,7 +10,7 @@ from core.settings.label_families import AnyFamily, InvalidLabel, Setting, label
 from pyswarm.cli.parsing.commands import CommandFunction, FlagValue
 from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.cli.parsing.options import Parsed, Switch
-from pyswarm.client.inputs.families import CANARY, FAMILIES, SIDECAR
+from pyswarm.client.inputs.families import CANARY, SIDECAR, WITH_FLAGS
 from pyswarm.client.stopping import is_job
 from pyswarm.client.workloads import main_of
 from pyswarm.common import api
@@ -21,7 +21,7 @@ sidecar_option = click.option(f"--{_MAIN.flag}", metavar=_MAIN.form, shell_compl
 
 def family_flags[F: CommandFunction](command: F) -> F:
     """Add the flags that `service create` and `service update` share. Switches come last."""
-    rows = [(family, row) for family in FAMILIES for row in family.settings.values() if row is not _MAIN]
+    rows = [(family, row) for family in WITH_FLAGS for row in family.settings.values() if row is not _MAIN]
     rows.sort(key=lambda item: not item[1].form)
     for family, row in reversed(rows):
         command = _option(family, row)(command)
@@ -29,7 +29,7 @@ def family_flags[F: CommandFunction](command: F) -> F:
 
 
 def removal_flags[F: CommandFunction](command: F) -> F:
-    for family in reversed(FAMILIES):
+    for family in reversed(WITH_FLAGS):
         if family.removal:
             command = click.option(f"--no-{family.name}", is_flag=True, help=family.removal)(command)
     return command
@@ -37,7 +37,7 @@ def removal_flags[F: CommandFunction](command: F) -> F:
 
 def change_families(spec: api.ServiceSpec, given: dict[str, FlagValue]) -> None:
     """Write the given flags into the labels of `spec`. An empty value removes a setting. Raises ClickException."""
-    for family in FAMILIES:
+    for family in WITH_FLAGS:
         flags = {row.label: row.flag for row in family.settings.values()}
         values = {label: given.get(flag.replace("-", "_")) for label, flag in flags.items()}
         texts = {label: label_text(value) for label, value in values.items() if value is not None}

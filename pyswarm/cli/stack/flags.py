@@ -289,6 +289,7 @@ _OPTIONS = (
         is_flag=True,
         help="Revert the release instead of keeping it with paths that became worse, even a page removed on purpose.",
     ),
+    click.option("--skip-smoke-tests", is_flag=True, help="Run no smoke test. The release records this."),
 )
 
 
@@ -337,6 +338,7 @@ def options_of(given: Mapping[str, FlagValue]) -> DeployOptions:
         rollback_on_failure=given["rollback_on_failure"],
         accept_errors=given["accept_errors"],
         strict=given["strict"],
+        skip_smoke_tests=given["skip_smoke_tests"],
         policy=given["release_policy"],
         message=given["message"],
         ttl=given["ttl"],

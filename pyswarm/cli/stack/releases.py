@@ -26,13 +26,14 @@ from pyswarm.client.texts.releases import (
     inputs_text,
     message_of,
 )
+from pyswarm.client.texts.smoke_tests import output_lines, test_results
 from pyswarm.client.texts.watch import evidence_block, evidence_text, worse_note
 from pyswarm.common import api
 
 _WITH_CAUSES = 5
 """The causes of failures, evidence and backups of this number of the newest releases are listed below the table."""
 _COLUMNS = ("Release", "State", "Created", "By", "Commit", "Restorable", "Message")
-_OTHER_FIELDS = ("Changed", "Backups", "Cause", "Evidence", "KeptWorse", "Inputs")
+_OTHER_FIELDS = ("Changed", "Backups", "Cause", "Evidence", "KeptWorse", "Tests", "Inputs")
 LISTING = Listing(
     headings={name: name.upper() for name in (*_COLUMNS, *_OTHER_FIELDS)},
     raw={},
@@ -54,6 +55,10 @@ def releases(client: Client, stack: str, template: str, quiet: bool) -> None:
     for release in found[:_WITH_CAUSES] if LISTING.is_table(template, quiet) else ():
         if "Cause" in release:
             print_text(f"Release {release['Number']}: {cause_of(release['Cause'])}", err=True)
+            for line in output_lines(release["Cause"]):
+                print_text(line, err=True)
+        if results := test_results(release):
+            print_text(f"Smoke tests of release {release['Number']}: {results}", err=True)
         if note := worse_note(release):
             print_text(f"Release {release['Number']} succeeded{note}", err=True)
         if "Evidence" in release:
@@ -80,6 +85,7 @@ def _row(release: api.Release) -> Row:
         Cause=cause_of(release["Cause"]) if "Cause" in release else "",
         Evidence=evidence_text(release),
         KeptWorse="yes" if release.get("KeptWorse") else "",
+        Tests=test_results(release),
         Inputs=inputs_text(release["Inputs"]) if "Inputs" in release else "",
     )
 

@@ -1,4 +1,4 @@
-"""Converts the keys `x-canary`, `x-cron`, `x-autoscale` and `x-sidecar-of` of a service to labels."""
+"""Converts the keys `x-canary`, `x-cron`, `x-autoscale`, `x-sidecar-of` and `x-smoke-test` of a service to labels."""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -10,7 +10,7 @@ from core.settings.cron import OVERLAP, TIMEOUT
 from core.settings.label_families import AnyFamily, InvalidLabel
 from pyswarm.client.compose.document import Place, Table, text_of
 from pyswarm.client.compose.section import Section
-from pyswarm.client.inputs.families import CANARY, CRON
+from pyswarm.client.inputs.families import CANARY, CRON, SMOKE_TEST
 
 OUTSIDE_DEPLOY = "it belongs to the service, outside `deploy`"
 _NEXT_SETTING = re.compile(r"\s+(?=[\w-]+=)")
@@ -29,6 +29,19 @@ def long_form(family: AnyFamily, value: Any, place: Place) -> Table:
             raise InvalidArgument(f"{key} is given twice: remove one")
         table.put(key, text)
     return table
+
+
+def long_form_of_test(value: Any, place: Place) -> Table:
+    """Convert `true` or `false` to a mapping. A mapping means `true`. Raises InvalidArgument."""
+    table = long_form(SMOKE_TEST, text_of(value) if isinstance(value, bool) else value, place)
+    if SMOKE_TEST.first_key not in table:
+        table.put(SMOKE_TEST.first_key, True, place)
+    return table
+
+
+def is_smoke_test(service: Section) -> bool:
+    settings = SMOKE_TEST.valid(family_labels(service, SMOKE_TEST))
+    return settings is not None and settings.enabled
 
 
 def family_labels(service: Section, family: AnyFamily) -> dict[str, str]:

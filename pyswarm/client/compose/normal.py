@@ -9,7 +9,7 @@ from typing import Any
 
 from core.errors import InvalidArgument
 from pyswarm.client.compose.document import Items, KeyWarning, Place, StackError, Table, text_of
-from pyswarm.client.compose.families import long_form
+from pyswarm.client.compose.families import long_form, long_form_of_test
 from pyswarm.client.compose.readings import Readings
 from pyswarm.client.compose.shell_words import words_of
 from pyswarm.client.inputs.families import WORKLOADS
@@ -358,5 +358,6 @@ _SERVICE: Mapping[str, Normalize] = {
     "tmpfs": _TEXTS,
     "ulimits": _limits,
     "x-routes": _items(lambda value, place: [value]),
+    "x-smoke-test": long_form_of_test,
     **{family.key: partial(long_form, family) for family in WORKLOADS},
 }

@@ -7,7 +7,7 @@ from core.docker.images import is_image_name
 from core.settings.labels import COMPOSE_SERVICE, IMAGE
 from core.settings.sidecars import SHARES, SIDECAR_OF
 from pyswarm.client.compose.builds import built_name
-from pyswarm.client.compose.families import family_labels
+from pyswarm.client.compose.families import family_labels, is_smoke_test
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.mounts import mounts
 from pyswarm.client.compose.names import labelled, object_name, scoped, service_name, undefined
@@ -147,6 +147,8 @@ def _dns(service: Section) -> api.DNSConfig:
 
 
 def _health_check(service: Section) -> api.Healthcheck:
+    if is_smoke_test(service):  # it may have the image or the settings of a server
+        return {"Test": ["NONE"]}
     if "healthcheck" not in service:
         return {}
     check = service.section("healthcheck")
@@ -218,6 +220,8 @@ def _restart_policy(service: Section, deploy: Section, must_end: bool) -> api.Re
     If `must_end` is true, other services wait until this service has completed. In this case, a service that sets no
     restart policy restarts only failed tasks.
     """
+    if is_smoke_test(service):
+        return {"Condition": "none"}
     if "restart_policy" in deploy:
         policy = deploy.section("restart_policy")
         condition = policy.text("condition")

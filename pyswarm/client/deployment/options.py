@@ -31,6 +31,7 @@ class DeployOptions(NamedTuple):
     """Whether requests that fail in the watch only cause a warning."""
     strict: bool = False
     """Whether a release fails if it would be kept although paths became worse."""
+    skip_smoke_tests: bool = False
     policy: str | None = None
     """The release policy. `with_cluster_settings` replaces None by the cluster's."""
     has_default_name: bool = False

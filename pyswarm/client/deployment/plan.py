@@ -129,12 +129,14 @@ def _ids_by_name(client: Client, noun: str) -> dict[str, str]:
 
 
 def _repeated_runs(response: api.ReleaseResult, existing: Mapping[str, api.Service]) -> Iterator[str]:
-    """Yield a line for each unchanged migration that the release runs. Jobs run at each deployment, and get none."""
+    """Yield a line for each unchanged migration or test that the release runs. Jobs always run, and get none."""
     for item in response.get("Release", {}).get("Services", ()):
         if item["Action"] != Action.RUN:
             continue
         if replaced := item.get("ReplacedVolumes"):
             yield f"~ service {item['Name']}: must run again, because the data of {', '.join(replaced)} was replaced"
+        elif "SmokeTest" in item:
+            yield f"~ service {item['Name']}: runs again"
         elif item.get("OneShot") and not is_job(existing[item["Name"]]["Spec"]):
             yield f"~ service {item['Name']}: must run, because it has not completed yet"
 

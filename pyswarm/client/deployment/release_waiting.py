@@ -25,6 +25,7 @@ from pyswarm.client.progress.verification import Verification
 from pyswarm.client.retry import INTERVAL, across_restarts
 from pyswarm.client.texts.findings import causes_in, findings_of, lines_of
 from pyswarm.client.texts.releases import backup_progress, cause_of, changed_services, ending, progress_of
+from pyswarm.client.texts.smoke_tests import output_lines, suggests_test
 from pyswarm.client.texts.watch import evidence_block, left_note, live_note, warning_about
 from pyswarm.common import api
 
@@ -131,6 +132,8 @@ class ReleaseWait:
             self._reporter.warn(f"{evidence_block(release)}\n{warning}")
         else:
             self._reporter.status(evidence_block(release))
+        if suggests_test(release):
+            self._reporter.status("    To test each release first, add a service with `x-smoke-test: true`")
 
     def _report_outcome(self, release: api.Release | None, names: Sequence[str], unchanged: Collection[str]) -> None:
         """Report the stack's findings. Under `safe`, report the release's success only if they have no error."""
@@ -230,7 +233,7 @@ class ReleaseWait:
             if "Service" in cause and cause["Code"] not in _ENDED_BY_USERS:
                 lines.append(Line(cause["Service"], Progress.FAILED))
             return lines
-        busy = [item for item in items if item["Progress"] in _UNDER_WAY][:_MAX_DETAILED]
+        busy = [item for item in items if item["Progress"] in _UNDER_WAY and not item.get("Testable")][:_MAX_DETAILED]
         texts = {item["Name"]: progress_of(item) for item in items}
         texts |= self._detailed_texts(release, busy)
         lines = [Line(name, text) for name, text in texts.items()]
@@ -255,7 +258,7 @@ class ReleaseWait:
             if "Switched" in item:
                 errors = [one_line(slot["Error"]) for slot in status.get("Slots", ()) if "Error" in slot]
                 texts[detail.name] = "; a new task: ".join([progress_of(item), *errors[:1]])
-            elif not detail.done and not detail.error:  # only the leader decides on success and failure
+            elif not (detail.done or detail.error or "SmokeTest" in item):  # the leader decides how it ends
                 texts[detail.name] = detail.text
         return texts
 
@@ -297,11 +300,16 @@ class ReleaseWait:
             yield cause_of(cause)
             return
         subject = f"Release {release['Number']} of {self._stack}" if self._options.is_safe else self._stack
-        if self._has_served(release):
+        if cause["Code"] == Cause.SMOKE_TEST_FAILED:
+            yield f"{subject} failed its smoke test:"
+        elif self._has_served(release):
             yield f"{subject} came up, but then failed:"
         else:
             yield not_up(subject, self._options.timeout if cause["Code"] == Cause.DEADLINE else None)
         yield cause_of(cause)
+        if cause["Code"] == Cause.SMOKE_TEST_FAILED:
+            yield from output_lines(cause)
+            return
         if cause["Code"] == Cause.NO_PROGRESS and self._options.is_safe:
             yield "    if it only needs more time, pass a longer --timeout"
         if cause["Code"] == Cause.ERRORS:

@@ -132,7 +132,7 @@ def settings_of(options: DeployOptions) -> Mapping[str, object]:
         "Revert": options.revert,
         "Timeout": NO_LIMIT if options.timeout == 0 else options.timeout or 0,
         "Message": options.message,
-        **omit_zero(AcceptErrors=options.accept_errors, Strict=options.strict),
+        **omit_zero(AcceptErrors=options.accept_errors, Strict=options.strict, SkipSmokeTests=options.skip_smoke_tests),
         **sender(),
     }
 

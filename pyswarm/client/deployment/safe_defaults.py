@@ -13,6 +13,7 @@ from core.settings import autoscale, ready, updates
 from core.settings.routes import valid_routes
 from core.settings.volumes import SHARING, Sharing
 from pyswarm.client.compose.document import Table
+from pyswarm.client.compose.families import is_smoke_test
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import service_name
 from pyswarm.client.compose.section import Section
@@ -102,11 +103,12 @@ def _stated(table: Table, has_dependents: bool = False) -> api.StatedUpdate:
 
 
 def _lasting(services: Sequence[api.ServiceSpec], stack: Stack) -> list[tuple[api.ServiceSpec, Table]]:
-    """Return the specs and tables of the services that are neither jobs nor migrations."""
+    """Return the specs and tables of the services that are neither jobs, migrations nor smoke tests."""
     return [
         (spec, table)
         for spec, (key, table) in zip(services, stack.services.items(), strict=True)
         if not is_job(spec) and not is_awaited(key, stack.services, COMPLETED)
+        if not is_smoke_test(Section(table, f"services.{key}"))
     ]
 
 

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping
 
 from core.settings.releases import REPLICAS_KEY, Method
 from core.words import pluralize
+from pyswarm.client.texts.smoke_tests import planned_tests
 from pyswarm.common import api
 
 Plans = Mapping[str, api.UpdatePlan]
@@ -29,6 +30,7 @@ def plan_lines(release: api.Release | None) -> Iterator[str]:
             yield line
         elif "Refilled" in plan:
             yield f"{name}: {reason_for(plan)}"
+    yield from planned_tests(release)
 
 
 def reason_for(plan: api.UpdatePlan) -> str:

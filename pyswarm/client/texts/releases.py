@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from core.clock import SECOND
-from core.settings.releases import FOR_DATA, Action, Cause, Pools, Progress, Spared, State
+from core.settings.releases import FOR_DATA, PENDING_TESTS, Action, Cause, Pools, Progress, SmokeState, Spared, State
 from core.units import format_duration
 from pyswarm.client.formatting import seconds_of
 from pyswarm.client.texts.watch import worse_note
@@ -75,6 +75,8 @@ def progress_of(item: api.ReleasedService) -> str:
     """Return how far a release has come with one of its services."""
     count = f"{item.get('Running', 0)} out of {item.get('Desired', 0)}"
     tasks = f"{count} tasks"
+    if item.get("Testable"):
+        return "its new tasks are ready, and get clients after the smoke test"
     if item.get("Pools") == Pools.OLD:
         return "open connections still use the old tasks, until these stop"
     if item.get("Pools") == Pools.NEW:
@@ -84,6 +86,8 @@ def progress_of(item: api.ReleasedService) -> str:
     if "Switched" in item:
         until = f" until these are ready too: {', '.join(item['WaitsFor'])}" if item.get("WaitsFor") else ""
         return f"{count} new tasks are ready; the old ones serve{until}"
+    if item.get("SmokeTest") in PENDING_TESTS and item["Progress"] == Progress.UPDATING:
+        return "testing" if item["SmokeTest"] == SmokeState.DUE else "testing again, after a node's fault"
     match item["Progress"]:
         case Progress.WAITING if item["Name"] in item.get("WaitsFor", ()):
             return "waits for its run in an earlier release"
@@ -99,6 +103,8 @@ def progress_of(item: api.ReleasedService) -> str:
             return "waiting for the old tasks to finish their requests and stop"
         case Progress.DONE if item["Action"] == Action.REMOVE:
             return "removed"
+        case Progress.DONE if "SmokeTest" in item:
+            return "passed"
         case Progress.DONE:
             return "complete" if item.get("OneShot") else "converged"
     return item["Progress"]
@@ -179,7 +185,7 @@ def _command_to_return(release: api.Release) -> str:
 def spared_lines(release: api.Release) -> Iterator[str]:
     """Yield a line for each service that the revert has left alone."""
     for item in release["Services"]:
-        if reason := item.get("NotReverted"):
+        if (reason := item.get("NotReverted")) and "SmokeTest" not in item:
             yield f"Not undone: {item['Name']} ({_SPARED.get(reason, reason)})"
 
 

@@ -1,9 +1,10 @@
 """Texts about the watch of a release, and about what it has seen. This module does no I/O."""
 
 from core.model.requests import OUTCOME_TEXTS
-from core.settings.releases import Revert
+from core.settings.releases import Revert, SmokeState
 from core.units import format_duration
 from core.words import pluralize
+from pyswarm.client.texts.smoke_tests import tests_in
 from pyswarm.common import api
 
 _OUTCOMES = {outcome.name.lower(): text for outcome, text in OUTCOME_TEXTS.items()}
@@ -40,7 +41,8 @@ def evidence_lines(release: api.Release) -> list[str]:
         return []
     waited = _waits_of(evidence)
     if not evidence["Requests"]:
-        return [f"no request has tested this release{waited}"]
+        is_tested = bool(tests_in(release, SmokeState.PASSED))
+        return [("no requests" if is_tested else "no request has tested this release") + waited]
     seen = f"{evidence['Requests']} {pluralize(evidence['Requests'], 'request')}"
     if evidence["Paths"]:
         seen += f" on {evidence['Paths']} {pluralize(evidence['Paths'], 'path')}"

@@ -222,6 +222,8 @@ class ReleaseCause(TypedDict):
     Service: NotRequired[str]
     TaskID: NotRequired[str]
     Release: NotRequired[int]
+    Output: NotRequired[str]
+    """The last lines of a smoke test."""
 
 
 class ReleaseProgress(TypedDict, total=False):
@@ -230,6 +232,7 @@ class ReleaseProgress(TypedDict, total=False):
     Desired: int
     WaitsFor: list[str]
     Switched: bool
+    Testable: bool
     Pools: str
     Findings: list[Finding]
 
@@ -270,6 +273,12 @@ class ReleasedService(ReleaseProgress, ReleaseSpecs):
     Conflict: NotRequired[str]
     """Why the service is removed before the others change."""
     Plan: NotRequired[UpdatePlan]
+    SmokeTest: NotRequired[str]
+    """For a smoke test: `not-needed`, `skipped`, `due`, `repeated` or `passed`."""
+    AwaitsTests: NotRequired[bool]
+    """Whether its new tasks get no clients before the smoke tests have passed."""
+    Untested: NotRequired[str]
+    """Why or when visitors can meet its new tasks before that."""
 
 
 class ReleaseBackup(TypedDict):

@@ -64,6 +64,7 @@ def _read_options(fields: Fields, by: str) -> ReleaseOptions:
         may_stop_first=fields.texts("MayStopFirst"),
         accepts_errors=fields.flag("AcceptErrors"),
         is_strict=fields.flag("Strict"),
+        skips_tests=fields.flag("SkipSmokeTests"),
         timeout=fields.integer("Timeout", low=NO_LIMIT),
         message=fields.text("Message"),
         commit=fields.text("Commit"),
@@ -200,6 +201,7 @@ def _show_service(member: ReleasedService) -> api.ReleasedService:
         **omit_zero(OneShot=member.is_one_shot, NotReverted=member.spared, Conflict=member.conflict),
         **omit_zero(Volumes=list(member.volumes), WasStopped=member.was_stopped),
         **omit_zero(ReplacedVolumes=list(member.replaced_volumes)),
+        **omit_zero(SmokeTest=member.smoke_test, AwaitsTests=member.awaits_tests, Untested=member.untested),
         **omit_none(Plan=_show_plan(member)),
     }
 
@@ -239,7 +241,7 @@ def _show_cause(cause: ReleaseCause) -> api.ReleaseCause:
     return {
         "Code": cause.code,
         "Message": cause.message,
-        **omit_zero(Service=cause.service, TaskID=cause.task_id, Release=cause.release),
+        **omit_zero(Service=cause.service, TaskID=cause.task_id, Release=cause.release, Output=cause.output),
     }
 
 

@@ -17,6 +17,7 @@ from pyswarm.client.texts.releases import (
     progress_of,
     spared_lines,
 )
+from pyswarm.client.texts.smoke_tests import planned_tests, test_results
 from pyswarm.client.texts.watch import evidence_lines
 from pyswarm.common import api
 from pyswarm.common.spec_changes import other_versions
@@ -40,7 +41,13 @@ def release_page(context: Context, stack: str, number: str) -> View:
         return {**page, "parts": [unread(context.cluster, path)]}
     releases = releases_of(context.cluster, stack)
     actions = buttons_of_release(release, releases) if context.has_buttons(stack) else None
-    tables = (_changes(context, release), _plan(context, release), _evidence(context, release))
+    tables = (
+        _output(context, release),
+        _changes(context, release),
+        _plan(context, release),
+        _tests(context, release),
+        _evidence(context, release),
+    )
     parts = [*_failure(release), *(item for item in tables if item["rows"])]
     return {**page, "heading": {"facts": _facts(release), "actions": actions}, "parts": parts}
 
@@ -55,6 +62,7 @@ def _facts(release: api.Release) -> list[View]:
         Commit=commit_of(release),
         Message=message_of(release),
         Backups=backups_of(release),
+        Tests=test_results(release),
         **{kind.capitalize(): text for kind, text in inputs.items()},
     )
 
@@ -72,6 +80,17 @@ def _failure(release: api.Release) -> Iterator[View]:
         }
     for line in spared_lines(release):
         yield {"kind": "text", "tone": "busy", "text": line}
+
+
+def _output(context: Context, release: api.Release) -> View:
+    lines = list(enumerate(release["Cause"].get("Output", "").splitlines())) if "Cause" in release else []
+    columns: list[Column[tuple[int, str]]] = [Column("Last lines", lambda line: line[1], is_long=True)]
+    return table(context.page, columns, lines, lambda line: str(line[0]), title="Output of the smoke test")
+
+
+def _tests(context: Context, release: api.Release) -> View:
+    columns: list[Column[str]] = [Column("Plan", str, is_long=True)]
+    return table(context.page, columns, list(planned_tests(release)), str, title="Smoke tests")
 
 
 def _changes(context: Context, release: api.Release) -> View:

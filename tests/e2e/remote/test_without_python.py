@@ -104,6 +104,8 @@ def test_wheel_and_package_upgrade_the_last_release(
     machines: Machines, laptop: Laptop, tmp_path: Path, debian_13: bool
 ) -> None:
     hosts, project = new_hosts(machines, debian_13, "python3-venv"), readme_project(tmp_path)
+    file = project / "compose.yml"
+    file.write_text(re.sub(r"(?s)  smoke:.*?true\n", "", file.read_text()))  # the last release has no smoke tests
     for host in hosts:
         provide_wheels(host.disk, "3.13" if debian_13 else "3.11", tmp_path, RELEASED_LOCK)
     with using(laptop, released_client(tmp_path / "released")):

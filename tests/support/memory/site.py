@@ -96,6 +96,10 @@ class Site(Shop, RouterCluster):
         """Return the images to which the service's name leads for the task."""
         service_id = self.named(name).id
         peers = [peers["net"] for peers in self._networks._peers.values() if "net" in peers]
+        release_id = (self._view.task(task.id) or task).release_id
+        own = (peer for peer in peers if (peer.service_id, peer.release_id) == (service_id, release_id))
+        if new := [peer.task_id for peer in own if peer.serves_own_release]:
+            return self._images(new)
         old = [peer.task_id for peer in peers if peer.serves_old_clients and peer.service_id == service_id]
         if old and task.id in self._networks._services[service_id]["net"].old_clients:
             return self._images(old)

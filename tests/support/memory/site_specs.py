@@ -3,12 +3,33 @@
 from dataclasses import replace
 
 from core.clock import SECOND
-from core.model import Placement, ResourceRequirements, Resources, ServiceSpec, UpdateConfig
-from tests.support.memory.releases import SAFE_UPDATE, server
+from core.model import (
+    DependencyCondition,
+    NetworkReference,
+    Placement,
+    ResourceRequirements,
+    Resources,
+    ServiceDependency,
+    ServiceSpec,
+    UpdateConfig,
+)
+from core.settings import smoke_tests
+from tests.support.memory.releases import SAFE_UPDATE, migration, server
 from tests.support.memory.site import app
 
 STOP_FIRST = UpdateConfig()
 ONE_AT_A_TIME = UpdateConfig(parallelism=1, monitor=20 * SECOND)
+
+
+def smoke(image: str = "m:3", *needs: str, name: str = "smoke") -> ServiceSpec:
+    spec = migration(image, name)
+    started = DependencyCondition.SERVICE_STARTED
+    return replace(
+        spec,
+        labels={**spec.labels, smoke_tests.LABEL: "true"},
+        depends_on=tuple(ServiceDependency(other, started, True) for other in needs or ("web",)),
+        task=replace(spec.task, networks=(NetworkReference("net"),)),
+    )
 
 
 def published_web(image: str = "web:1", replicas: int = 1, **fields):

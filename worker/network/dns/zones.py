@@ -41,7 +41,8 @@ def zones(networks: Networks, node_id: str) -> tuple[DNSZone, ...]:
             if shared := {name: value for name, value in stacks[stack].items() if uses[name] > 1 or name in hidden}:
                 found.append(DNSZone(f"{network.id}/stack/{stack}", records=frozendict(shared)))
         for peer in local:
-            if own := _own_records(network, peer, stacks[_stack(network, peer)]):
+            of_stack = stacks[_stack(network, peer)]
+            if own := _records_in_release(network, peer) | _own_records(network, peer, of_stack):
                 found.append(DNSZone(f"{network.id}/task/{peer.task_id}", records=frozendict(own)))
     return tuple(found)
 
@@ -85,7 +86,7 @@ def _search_order(own: Iterable[KnownNetwork], task_id: str) -> Iterator[str]:
     for network in named:
         peer = network.peers[task_id]
         service = network.services.get(peer.service_id)
-        if not peer.serving or (service is not None and service.resolves_to_self):
+        if not peer.serving or peer.release_id or (service is not None and service.resolves_to_self):
             yield f"{network.id}/task/{task_id}"
         if stack := _stack(network, peer):
             yield f"{network.id}/stack/{stack}"
@@ -143,6 +144,18 @@ def _own_records(network: KnownNetwork, peer: NetworkPeer, of_stack: _Records) -
         return {}
     replaced = set(_addresses_of(network, service)) if service.resolves_to_self else set()
     return {key: peer.addresses for key in _keys(network, _names(service)) if replaced.issuperset(of_stack[key])}
+
+
+def _records_in_release(network: KnownNetwork, peer: NetworkPeer) -> _Records:
+    """Return the names that lead the task to containers which wait for the smoke tests of its release."""
+    records: _Records = {}
+    for service in network.services.values() if peer.release_id else ():
+        backends = network.backends_in_release(service.service_id, peer)
+        if addresses := tuple(sorted(address for backend in backends for address in backend.addresses)):
+            keys = _keys(network, _names(service))
+            _add(records, dict.fromkeys(keys, service.virtual_ips or addresses))
+            _add(records, {f"tasks.{key}": addresses for key in keys})
+    return records
 
 
 def _addresses_of(network: KnownNetwork, service: NetworkService) -> Sequence[str]:

@@ -66,6 +66,7 @@ async def deploy(request: web.Request) -> web.Response:
     The leader then chooses the order of each service with `Stated`, which says whether its files have an `Order`, a
     `RollbackOrder`, a `Pace` (a parallelism or a delay) and `Dependents`. A dry run announces `Outages` and `Gaps`.
     `MayStopFirst` names the services that stop first if they have one replica, or if no node has room for another.
+    With `SkipSmokeTests`, no [smoke test](smoke-tests.md) runs.
     With `AcceptErrors`, failed requests do not fail the release.
     With `Strict`, it fails instead of being kept although paths became worse.
     If a dry run is refused, the audit trail names its `intent`: `deploy`, `remove`, `rollback` or `run`.
@@ -112,6 +113,7 @@ async def inspect(request: web.Request) -> web.Response:
     During the watch, `WatchTime` has its planned length. Then [`Evidence`](watch.md#the-evidence) says what it saw.
     `KeptWorse` is set if it has succeeded although paths became worse, and `Recovered` once they have worked again.
     While a service has old and new tasks for a switch, `Switched` says whether the new ones have the clients.
+    `Testable` says that they only wait for the smoke tests.
     `Pools` is `old` while connection pools still use the old tasks, and `new` once they have moved.
     """
     cluster, stack, number = control(request), request.match_info["stack"], request.match_info["number"]
@@ -218,6 +220,8 @@ def _shown(
 def _findings(view: View, release: Release, name: str, standing: Standing, now: int) -> list[Finding]:
     """Return the findings about a service that is not done. For the cause of a failure, return those of its task."""
     cause = next((item for item in (release.cause, release.revert_cause) if item and item.service == name), None)
+    if cause is not None and cause.code == Cause.SMOKE_TEST_FAILED:  # the cause has its output
+        return []
     task = view.task(cause.task_id) if cause else None
     if cause is not None and task is not None:
         found = of_task(view, task, now)
@@ -241,5 +245,7 @@ async def _progress(
     counts: api.ReleaseProgress = (
         {"Running": standing.status.done, "Desired": standing.status.total} if standing.status else {}
     )
-    details: api.ReleaseProgress = omit_zero(WaitsFor=list(standing.waits_for), Pools=standing.pools or "", **shown)
+    details: api.ReleaseProgress = omit_zero(
+        WaitsFor=list(standing.waits_for), Pools=standing.pools or "", Testable=standing.is_testable, **shown
+    )
     return {"Progress": standing.progress, **counts, **details, **omit_none(Switched=standing.has_switched)}

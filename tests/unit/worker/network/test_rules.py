@@ -29,6 +29,14 @@ def test_virtual_ip_without_serving_containers_leads_its_own_local_tasks_to_them
     assert found.chains["to_10.0.1.2"] == ("ip saddr 10.0.1.3 dnat ip to 10.0.1.3", "dnat ip to 10.0.1.2")
 
 
+def test_tasks_of_a_release_reach_its_untested_containers() -> None:
+    new = replace(peer("new", "10.0.1.4", "there", serving=False), release_id="2", serves_own_release=True)
+    test = replace(peer("test", "10.0.1.5", service="smoke"), release_id="2")
+    earlier = replace(peer("proxy", "10.0.1.6", service="web"), release_id="1")
+    found = rules(known(network(1, peer("old", "10.0.1.3"), new, test, earlier, services=(DB,))), HERE)
+    assert found.chains["to_10.0.1.2"] == ("ip saddr 10.0.1.5 dnat ip to 10.0.1.4", "dnat ip to 10.0.1.3")
+
+
 def test_old_clients_reach_the_old_containers_while_there_are_some() -> None:
     service = replace(DB, old_clients=("proxy", "far"))
     clients = (peer("proxy", "10.0.1.5", service="web"), peer("far", "10.0.1.6", "there", service="web"))

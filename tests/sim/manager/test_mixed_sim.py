@@ -4,6 +4,7 @@ import pytest
 
 from tests.support.cluster_sim.mixed.broken_run import BrokenSimulation
 from tests.support.cluster_sim.mixed.run import MixedSimulation
+from tests.support.cluster_sim.mixed.smoke_run import SmokeSimulation
 from tests.support.cluster_sim.mixed.uneven.run import simulation_of
 from tests.support.cluster_sim.run import seeds
 
@@ -48,6 +49,12 @@ def test_equal_nodes_keep_the_promises(seed: int) -> None:
 @pytest.mark.parametrize("seed", seeds("5,14,19,22,26,34,36,38,63,73,161,173"))
 def test_broken_versions_do_not_serve_for_long(seed: int) -> None:
     check(BrokenSimulation(seed), f"--broken {seed}")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds("0-5"))
+def test_versions_that_fail_their_smoke_tests_reach_no_visitor(seed: int) -> None:
+    check(SmokeSimulation(seed), f"--smoke-tests {seed}")
 
 
 @pytest.mark.slow

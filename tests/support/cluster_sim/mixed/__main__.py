@@ -11,6 +11,7 @@ from functools import partial
 from core import logs
 from tests.support.cluster_sim.mixed.broken_run import BrokenSimulation
 from tests.support.cluster_sim.mixed.run import MixedSimulation
+from tests.support.cluster_sim.mixed.smoke_run import SmokeSimulation
 from tests.support.cluster_sim.mixed.uneven.run import simulation_of
 
 
@@ -39,6 +40,7 @@ def _read_arguments() -> tuple[range, Callable[[int], MixedSimulation]]:
     variant = partial(parser.add_argument, action="store_const", dest="new_simulation", default=simulation_of)
     variant("--equal-nodes", const=MixedSimulation, help="let the nodes differ in no seed")
     variant("--broken", const=BrokenSimulation, help="let most releases fail the visitors' requests")
+    variant("--smoke-tests", const=SmokeSimulation, help="give the stack smoke tests, which many releases fail")
     arguments = parser.parse_args()
     first, _, last = arguments.seeds.partition("-")
     return range(int(first), int(last or first) + 1), arguments.new_simulation

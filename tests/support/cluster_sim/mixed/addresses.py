@@ -6,7 +6,7 @@ from core.model import Task
 from manager.networks.network_state import NetworkTable
 from manager.routing.router_state import RouterTable
 from manager.state.store import Commit
-from tests.support.cluster_sim.mixed.specs import HOST, JOBS, WEB, is_in_stack
+from tests.support.cluster_sim.mixed.specs import HOST, JOBS, TESTS, WEB, is_in_stack
 from tests.support.cluster_sim.mixed.world import MixedWorld
 
 Served = dict[str, dict[str, Task]]
@@ -29,6 +29,12 @@ class Addresses:
     def reached_by(self, client: Task, name: str) -> list[Task]:
         """Return the tasks to which a service's name leads for the client. After a switch, these may be old ones."""
         service = self._view.service_by_name(name)
+        client = self._view.task(client.id) or client
+        if service and client.release_id:
+            peers = (peer for peers in self._networks._peers.values() for peer in peers.values())
+            own = (peer for peer in peers if (peer.service_id, peer.release_id) == (service.id, client.release_id))
+            if new := sorted({peer.task_id for peer in own if peer.serves_own_release}):
+                return list(map(self._view.task, new))
         entries = self._networks._services.get(service.id, {}).values() if service else ()
         if not any(client.id in entry.old_clients for entry in entries):
             return self.tasks_of(name)
@@ -51,7 +57,7 @@ class Addresses:
         served: Served = {}
         for task_id, peers in sorted(self._networks._peers.items()):
             task = self._view.task(task_id)
-            if task is None or not is_in_stack(task) or task.service_name in JOBS:
+            if task is None or not is_in_stack(task) or task.service_name in (*JOBS, *TESTS):
                 continue
             if any(peer.serving for peer in peers.values()):
                 served.setdefault(task.service_name, {})[task_id] = task

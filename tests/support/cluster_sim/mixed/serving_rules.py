@@ -18,6 +18,7 @@ from tests.support.cluster_sim.mixed.specs import (
     LISTENERS,
     QUORUM,
     SIDECAR,
+    TESTS,
     Image,
     can_work,
     image_of,
@@ -55,7 +56,7 @@ class ServingRules:
         specs = [service.spec for service in self._world.services()]
         if not all(map(can_work, specs)) or not room.fits_one_at_a_time(self._world, specs):
             return None
-        for spec in (spec for spec in specs if spec.name not in (*JOBS, SIDECAR)):
+        for spec in (spec for spec in specs if spec.name not in (*JOBS, *TESTS, SIDECAR)):
             wanted = room.wanted_tasks(self._world, spec)
             serving = len(self._addresses.tasks_of(spec.name))
             running = len(self._world.containers.of_service(spec.name))

@@ -13,6 +13,7 @@ MIGRATION, CRON, SIDECAR, QUORUM, GLOBAL = "shop_migrate", "shop_report", "shop_
 ADDED = "shop_added"
 """A service that some releases add, and the next ones remove."""
 JOBS = (MIGRATION, CRON)
+TESTS = ("shop_smoke", "shop_probe")
 LISTENERS = (WEB, API, DATABASE, QUORUM)
 MAY_RUN_TWICE = "test.may-run-twice"
 """The label that tells the rules that a service's file has `order: start-first` or autoscaling."""
@@ -42,6 +43,8 @@ class Image(StrEnum):
     """Gets ready, and then responds to no visitor."""
     ERRORS = "errors"
     """Gets ready, but responds to visitors with the status 500."""
+    WRONG = "wrong"
+    """Gives wrong pages with the status 200, which only a smoke test notices."""
 
 
 GOOD_IMAGES = (Image.GOOD, Image.LARGE, Image.SLOW)

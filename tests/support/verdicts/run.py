@@ -22,7 +22,7 @@ from tests.support.verdicts.application_kinds import KINDS
 from tests.support.verdicts.sites import Response, Site, Version, Visit
 
 WATCH = 20
-_SWITCH = 1_700_100_000
+SWITCH = 1_700_100_000
 """By the cluster's clock. It is later than the first release by more than any site's history."""
 _REACTION = 0.125
 """The seconds in which the leader reacts to the nodes' reports."""
@@ -66,17 +66,17 @@ class Run:
     def release(self) -> Ending:
         """Deploy the new version, so that its first task gets visitors at second 0. Return how the watch ends."""
         cluster = Cluster()
-        cluster.deploy(self._web("old:1"))
+        cluster.deploy(*self._specs("old:1"))
         first = -self._start_time
         cluster.wait(max(0, _time(first) - cluster.now) / SECOND)
         (log,) = cluster.logs_of("web")
         self._generate(first, share=0)
         for second in sorted(second for second in self._reports if second <= first):
             log.add(self._reports.pop(second), _time(second))
-        submit(cluster, request_for(self._web(f"slow:{self._start_time}")))
+        submit(cluster, request_for(*self._specs(f"slow:{self._start_time}")))
         cluster.settle()
         for second in count(first + 1):
-            cluster.run_tasks()
+            self._run_tasks(cluster)
             cluster.wait(_REACTION)
             images = cluster.of_route()
             self._generate(second, share=1 - images.count("old:1") / len(images))
@@ -88,9 +88,12 @@ class Run:
         self._generate(WATCH, share=1)
         return Ending(release.cause is not None, second, release.watch.evidence, release.watch.is_prolonged)
 
-    def _web(self, image: str) -> ServiceSpec:
+    def _run_tasks(self, cluster: Cluster) -> None:
+        cluster.run_tasks()
+
+    def _specs(self, image: str) -> list[ServiceSpec]:
         labels = {updates.SWITCH: "false"} if self._has_batches else {}
-        return app("web", image, 3, host="shop.test", labels=labels, update=replace(SAFE_UPDATE, parallelism=1))
+        return [app("web", image, 3, host="shop.test", labels=labels, update=replace(SAFE_UPDATE, parallelism=1))]
 
     def failures_until(self, second: int) -> int:
         """Return the number of visits since the switch that have ended without a page. Bots do not count."""
@@ -103,7 +106,7 @@ class Run:
         old = self._change.old or self._site.respond
         exchanges = []
         for visit in sorted([*self._site.visits(begin, until), *extra]):
-            exchanges += _with_redirects(visit, self._change.new if self._site.rng.random() < share else old)
+            exchanges += with_redirects(visit, self._change.new if self._site.rng.random() < share else old)
             last = exchanges[-1]
             has_page = last.is_answered and last.response.status == 200 and not last.response.grpc_status
             if visit.follows_redirects and not has_page:
@@ -127,7 +130,7 @@ class Run:
             self._reports[exchange.reported_at].append(answered)
 
 
-def _with_redirects(visit: Visit, version: Version) -> Iterator[Exchange]:
+def with_redirects(visit: Visit, version: Version) -> Iterator[Exchange]:
     for _ in range(_MAX_REDIRECTS):
         exchange = Exchange(visit, version(visit.path, visit.at))
         yield exchange
@@ -137,4 +140,4 @@ def _with_redirects(visit: Visit, version: Version) -> Iterator[Exchange]:
 
 
 def _time(second: float) -> int:
-    return int((_SWITCH + second) * SECOND)
+    return int((SWITCH + second) * SECOND)

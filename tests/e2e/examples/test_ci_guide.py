@@ -104,7 +104,7 @@ def then_jobs(run: Callable[[str], subprocess.CompletedProcess[bytes]], forge: F
     return run_with_jobs
 
 
-def test_no_visit_fails_between_a_push_and_production(tmp_path: Path) -> None:
+def test_no_visitor_sees_a_wrong_page_between_a_push_and_production(tmp_path: Path) -> None:
     with ExitStack() as stack:
         cluster = stack.enter_context(new_hosts(1, 0))
         cluster.form()
@@ -125,14 +125,15 @@ def test_no_visit_fails_between_a_push_and_production(tmp_path: Path) -> None:
             for requests in visitors:
                 requests.wait_for(FIRST)
 
-        reader.follow("ci", {"The next version": visit})
+        reader.follow("ci", {"When a push is broken": visit})
 
         assert [(name, code) for name, code, _ in forge.jobs] == [
             *(("main", 0), ("v1", 0)),
-            *(("main", 0), ("v2", 0)),
+            *(("main", 1), ("v2", 2)),
+            *(("main", 0), ("v3", 0)),
         ]
-        pushed, promoted = (output for _, _, output in forge.jobs[:2])
-        assert ("on m1" in pushed, "Building" in promoted) == (True, False)
+        pushed, promoted, broken = (output for _, _, output in forge.jobs[:3])
+        assert ("on m1" in pushed, "Building" in promoted, "smoke test failed" in broken) == (True, False, True)
         for requests in visitors:
             requests.wait_for(FIXED)
             assert (requests.failures, set(requests.bodies)) == ([], {FIRST, FIXED})

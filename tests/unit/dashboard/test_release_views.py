@@ -4,6 +4,7 @@ import pytest
 
 from core.settings.labels import STACK
 from pyswarm.client.environments import variables_path
+from pyswarm.client.texts.smoke_tests import suggests_test
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.pages import read_page, reads_for
 from pyswarm.dashboard.views.release import release_path
@@ -92,3 +93,17 @@ def test_release_with_worse_paths_is_not_plain_green(fields: Json, text: str, to
         facts = [item["value"] for item in view(found, page)["heading"]["facts"]]
         (state,) = (item for item in facts if isinstance(item, dict) and item["text"].endswith(text))
         assert state["tone"] == tone
+
+
+def test_failed_smoke_test_shows_its_output():
+    cause = {"Code": "smoke-test-failed", "Message": "the smoke test failed", "Output": "GET /orders\nno orders"}
+    shown = view(shop(release(1, "reverted", Cause=cause), role="viewer"), "/stack/shop/releases/1")
+    assert list(rows(shown, "Output of the smoke test")) == ["GET /orders", "no orders"]
+
+
+@pytest.mark.parametrize(("state", "is_tested"), [("passed", True), ("skipped", False), ("not-needed", False)])
+def test_release_without_requests_is_untested_unless_a_smoke_test_has_passed(state: str, is_tested: bool):
+    evidence = {"Requests": 0, "Paths": 0, "WorsePaths": 0, "Worst": []}
+    found = release(1, Evidence=evidence, Services=[{"Name": "shop_smoke", "Action": "keep", "SmokeTest": state}])
+    assert ("no request has tested" in texts(view(shop(found), "/stack/shop/releases/1"))) is not is_tested
+    assert (suggests_test(found), suggests_test(found | {"Services": []})) == (False, True)

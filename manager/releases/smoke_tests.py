@@ -104,7 +104,7 @@ def _record(tx: Transaction, release: Release, test: ReleasedService, state: Smo
 def admit_tasks(tx: Transaction, release: Release, standings: Mapping[str, Standing], now: int) -> bool:
     """Let the untested tasks serve that need not wait any longer. Return whether a task has changed.
 
-    `release` is the newest one of its stack. If it has ended, no task waits, and `standings` may be empty.
+    `release` is the newest one of its stack. If it has ended, `standings` may be empty.
     """
     mark = tx.mark
     for member in release.services:
@@ -121,12 +121,13 @@ def admit_tasks(tx: Transaction, release: Release, standings: Mapping[str, Stand
 def _next_state(
     view: View, release: Release, service: Service, task: Task, standings: Mapping[str, Standing], now: int
 ) -> Task:
-    if release.state not in ACTIVE:
-        return as_tested(task)
+    is_replaced = is_dirty(view, task, service_for(service, task))
+    if release.state not in ACTIVE:  # a revert that has failed for lack of room may still replace the task
+        return task if is_replaced and _is_served(view, service) else as_tested(task)
     members = index_of(release).by_name
     group = [members[item.spec.name] for item in members_of(view, service) if item.spec.name in standings]
     awaits_its_turn = any(standings[member.name].progress is Progress.WAITING for member in group)
-    is_outdated = awaits_its_turn or is_dirty(view, task, service_for(service, task))
+    is_outdated = awaits_its_turn or is_replaced
     if release.state == State.REVERTING:
         return task if is_outdated else as_tested(task)
     is_down = _is_down(view, release, service)
@@ -147,4 +148,8 @@ def _next_state(
 def _is_down(view: View, release: Release, service: Service) -> bool:
     """Return whether the service had clients before the release, and has no task for them now."""
     is_added = service.spec.name not in unpacked(release.specs).earlier and has_mark(release, service)
-    return not is_added and not any(condition_of(view, task) in MAY_SERVE for task in view.tasks_of_service(service.id))
+    return not is_added and not _is_served(view, service)
+
+
+def _is_served(view: View, service: Service) -> bool:
+    return any(condition_of(view, task) in MAY_SERVE for task in view.tasks_of_service(service.id))

@@ -2548,6 +2548,7 @@ class Trial(_message.Message):
     IS_SWITCH_FIELD_NUMBER: _builtins.int
     OLD_CLIENTS_FIELD_NUMBER: _builtins.int
     POOLS_FIELD_NUMBER: _builtins.int
+    OLD_CLIENTS_REACH_STANDBY_FIELD_NUMBER: _builtins.int
     old_version: _builtins.int
     step: _builtins.int
     share: _builtins.int
@@ -2559,6 +2560,7 @@ class Trial(_message.Message):
     aborts: _builtins.int
     old_aborts: _builtins.int
     is_switch: _builtins.bool
+    old_clients_reach_standby: _builtins.bool
     @_builtins.property
     def old_clients(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -2579,10 +2581,11 @@ class Trial(_message.Message):
         is_switch: _builtins.bool = ...,
         old_clients: _abc.Iterable[_builtins.str] | None = ...,
         pools: Global___PoolMove | None = ...,
+        old_clients_reach_standby: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["pools", b"pools"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["aborts", b"aborts", "errors", b"errors", "is_switch", b"is_switch", "old_aborts", b"old_aborts", "old_clients", b"old_clients", "old_errors", b"old_errors", "old_requests", b"old_requests", "old_version", b"old_version", "pools", b"pools", "requests", b"requests", "share", b"share", "step", b"step", "step_started_at", b"step_started_at"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["aborts", b"aborts", "errors", b"errors", "is_switch", b"is_switch", "old_aborts", b"old_aborts", "old_clients", b"old_clients", "old_clients_reach_standby", b"old_clients_reach_standby", "old_errors", b"old_errors", "old_requests", b"old_requests", "old_version", b"old_version", "pools", b"pools", "requests", b"requests", "share", b"share", "step", b"step", "step_started_at", b"step_started_at"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -277,6 +277,8 @@ class Trial:
     """Whether a release replaces all tasks in one step. The share is then 0 or 100, and applies to all clients."""
     old_clients: tuple[str, ...] = ()
     """The ids of the other tasks that the release replaces. They keep reaching the old tasks after the switch."""
+    old_clients_reach_standby: bool = False
+    """Whether `old_clients` are those of a superseded switch, and reach the tasks with `Task.is_standby`."""
     pools: PoolMove | None = None
 
 

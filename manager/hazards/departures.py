@@ -157,10 +157,10 @@ def _ends(service: Service, task: Task) -> bool:
 
 
 def _matters(view: View, task: Task) -> bool:
-    """Return false for a router, and for a waiting successor whose predecessor can keep running."""
+    """Return false for a router, a task on standby, and a waiting successor whose predecessor can keep running."""
     old = view.task(task.replaces)
     can_wait = old is not None and is_live(old) and not must_leave(view.node(old.node_id))
-    return not (can_wait or is_router(task))
+    return not (can_wait or task.is_standby or is_router(task))
 
 
 def _settled(view: View, node: Node) -> View:

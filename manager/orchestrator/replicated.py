@@ -198,8 +198,8 @@ def _may_have_clients(view: View, tasks: Sequence[Task]) -> bool:
 
 
 def _old(tasks: Sequence[Task]) -> list[Task]:
-    """Return the tasks that are not on trial. Only they fill slots during a trial."""
-    return [task for task in tasks if not task.is_on_trial]
+    """Return the tasks that are neither on trial nor on standby. Only they fill slots during a trial."""
+    return [task for task in tasks if not task.is_on_trial and not task.is_standby]
 
 
 def _keep_present(view: View, service: Service, filled: set[int], slots: dict[int, Sequence[Task]]) -> _Plan:

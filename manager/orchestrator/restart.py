@@ -114,7 +114,7 @@ def replace_task(
         service = tx.change(stored, halted=True)
     service = service_for(service, task)
     allowed = gets_tasks(service) and (is_dirty(tx, task, service) or may_replace(tx, service, task, now))
-    if allowed and not any(map(holds_slot, neighbours(tx, task))):
+    if allowed and not task.is_standby and not any(map(holds_slot, neighbours(tx, task))):
         tx.create(successor(service, task, ids, now))
     return None
 

@@ -24,6 +24,7 @@ from manager.orchestrator.restart import is_filled
 from manager.orchestrator.rollout import OrderedRollout, Rollout, has_succeeded_after_pause
 from manager.orchestrator.sidecar_updates import include_sidecars
 from manager.orchestrator.slot_states import Phase, Trait
+from manager.orchestrator.starter import start_task
 from manager.orchestrator.update_status import (
     HALTED,
     ROLLING,
@@ -265,6 +266,8 @@ class UpdateSupervisor:
             # A task with the desired state READY has not been started. Neither has one that waits for dependencies.
             if task is not kept or _is_surplus(tx, service, task):
                 stop(tx, task, StopReason.UNDONE)
+            elif start_first and _would_end_outage(tx, service, task):
+                start_task(tx, service, task)
             elif not start_first or task.desired_state < TaskState.RUNNING or service.wait_reason:
                 stop(tx, task, StopReason.UPDATE, now)
 
@@ -274,6 +277,13 @@ def _is_surplus(view: View, service: Service, task: Task) -> bool:
     if condition_of(view, task) is not Condition.STARTING or not is_safe(view, service):
         return False
     return any(serves(view, other) for other in neighbours(view, task))
+
+
+def _would_end_outage(view: View, service: Service, task: Task) -> bool:
+    """Return whether the task restarts a slot, and only waits for the restart delay. The new image may take long."""
+    only_waits = task.desired_state is TaskState.READY and was_placed(task) and not task.replaces
+    goes_forward = state_of(service) is not UpdateState.ROLLBACK_STARTED and not service.wait_reason
+    return only_waits and goes_forward and is_safe(view, service)
 
 
 def _most_advanced(tasks: Sequence[Task]) -> Task:
@@ -286,7 +296,7 @@ def _with_room(tasks: Sequence[Task]) -> Task:
 
     The gate keeps a live one until the next task is prepared, even if it has not started yet.
     """
-    present = in_order(task for task in tasks if not is_dead(task))
+    present = in_order(task for task in tasks if not is_dead(task) and not task.is_standby)
     return _most_advanced([task for task in present if is_live(task) and was_placed(task)] or present)
 
 

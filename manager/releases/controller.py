@@ -13,6 +13,7 @@ from manager.releases.smoke_tests import admit_tasks
 from manager.releases.steps import Leader, Routing, advance, end_unless_begun
 from manager.releases.superseded import undo_unplaceable
 from manager.releases.switch.decisions import undo_failed_switches
+from manager.releases.switch.standby import end_standby
 from manager.releases.switch.steps import reported_failure
 from manager.releases.watch.excuses import Silences
 from manager.releases.watch.recoveries import Recoveries
@@ -129,6 +130,7 @@ class ReleaseSupervisor:
             self._due[stack] = self._paused_until
         undo_failed_switches(tx, stack, now)
         undo_unplaceable(tx, stack, now)
+        end_standby(tx, stack)
         end_handovers(tx, stack)
 
     def _plan_next_check(self, tx: Transaction, stack: str, now: int) -> None:

@@ -32,6 +32,7 @@ from manager.releases.standing import READY, Standing
 from manager.releases.stopping import start_stopped, stop_service
 from manager.releases.switch.decisions import follow_method, give_room, switch_due
 from manager.releases.switch.pools import move_pools
+from manager.releases.switch.standby import plan_standby
 from manager.releases.watch.watches import Watches, withdraw_names
 from manager.rules.releases import (
     active_release,
@@ -280,6 +281,8 @@ def send(
         add_service(tx, service_id, spec, now, _author_of(release), with_stack=True)
     else:
         service_id = service.id
+        if not is_revert:
+            plan_standby(tx, release, member, service)
         _update(tx, release, member, service, spec, now)
     stored = tx.service(service_id)
     assert stored is not None

@@ -69,7 +69,7 @@ def server_of(view: View, task: Task, service: Service, routes: Sequence[Route])
 
 def _gets_requests(view: View, task: Task, service: Service) -> bool:
     """Return whether the routers know the task. In a switch, they know one version; with steps, both."""
-    if not is_reachable(view, task):
+    if task.is_standby or not is_reachable(view, task):
         return False
     return has_active_version(service, task) or not is_switching(service)
 

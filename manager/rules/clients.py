@@ -1,6 +1,7 @@
 """Decides which version of a service gets the clients, while old and new tasks run side by side."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 from itertools import islice
 
 from core.model import PoolMove, Release, Service, StoreObject, Task, TaskState
@@ -45,7 +46,7 @@ def is_canary_task(task: Task) -> bool:
 
 def has_active_version(service: Service | None, task: Task) -> bool:
     """Return whether the task has the version to which the service's name and published ports lead."""
-    return task.is_on_trial == (service is not None and is_switched(service))
+    return not task.is_standby and task.is_on_trial == (service is not None and is_switched(service))
 
 
 def is_reachable(view: View, task: Task) -> bool:
@@ -53,7 +54,7 @@ def is_reachable(view: View, task: Task) -> bool:
     container = task.status.container
     if container is None or not container.address:
         return False
-    condition = condition_of(view, task)
+    condition = condition_of(view, replace(task, is_standby=False) if task.is_standby else task)
     if condition is not Condition.SILENT:
         is_avoided = task.is_bypassed and impairment_of(view.node(task.node_id)) is not None
         return condition is Condition.SERVING and not is_avoided
@@ -81,7 +82,16 @@ def has_given_up_clients(view: View, task: Task) -> bool:
         return False
     if service.id in _withdrawn_by(_release_of(view, service)):
         return has_active_version(service, task)
-    return is_switched(service) and not task.is_on_trial
+    return keeps_old_clients(service) and not task.is_on_trial and task.is_standby == _standby_has_old_clients(service)
+
+
+def keeps_old_clients(service: Service) -> bool:
+    """Return whether the service's name leads `Trial.old_clients` to another version than the other clients."""
+    return is_switched(service) or _standby_has_old_clients(service)
+
+
+def _standby_has_old_clients(service: Service) -> bool:
+    return service.trial is not None and service.trial.old_clients_reach_standby
 
 
 def _release_of(view: View, service: Service) -> Release | None:

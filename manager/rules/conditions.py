@@ -21,7 +21,7 @@ class Condition(Enum):
     SILENT = auto()
     """The task served at its last report, but its node is down. It may well still serve."""
     GONE = auto()
-    """The task has ended or is being stopped, or it did not serve when its node went down."""
+    """The task has ended, is being stopped or is on standby, or it did not serve when its node went down."""
 
 
 MAY_SERVE = (Condition.SERVING, Condition.SILENT)
@@ -29,7 +29,7 @@ RUNS = (Condition.SERVING, Condition.UNHEALTHY)
 
 
 def condition_of(view: View, task: Task) -> Condition:
-    if not is_live(task):
+    if not is_live(task) or task.is_standby:
         return Condition.GONE
     if task.status.state < TaskState.ASSIGNED:
         return Condition.STARTING

@@ -53,8 +53,8 @@ def is_live(task: Task) -> bool:
 
 
 def holds_slot(task: Task) -> bool:
-    """Return whether the task is live, and does not only run on until its replacement does."""
-    return is_live(task) and not task.is_leaving
+    """Return whether the task is live, and neither stands by nor only runs on until its replacement does."""
+    return is_live(task) and not task.is_leaving and not task.is_standby
 
 
 def counts_as_running(view: View, task: Task) -> bool:
@@ -133,10 +133,9 @@ def newest(tasks: Iterable[Task]) -> Task | None:
 
 
 def neighbours(view: View, task: Task) -> Sequence[Task]:
-    """Return the tasks in the slot of `task`, including `task`. Those on trial are not neighbours of the others."""
-    return [
-        other for other in view.tasks_of_slot(task.service_id, slot_of(task)) if other.is_on_trial == task.is_on_trial
-    ]
+    """Return the tasks in the slot of `task`, including `task`. Those on trial or on standby keep to themselves."""
+    tasks = view.tasks_of_slot(task.service_id, slot_of(task))
+    return [other for other in tasks if other.is_on_trial == task.is_on_trial and other.is_standby == task.is_standby]
 
 
 def without_trial(service: Service) -> Service:

@@ -141,7 +141,7 @@ def _keep_new_tasks(tx: Transaction, service: Service) -> None:
 
 def _stop_old_tasks_without_clients(tx: Transaction, service: Service, new_slots: Collection[int]) -> None:
     """Stop the old tasks that would otherwise bring clients back to the old version when the switch ends."""
-    for task in [task for task in tx.tasks_of_service(service.id) if not task.is_on_trial]:
+    for task in [task for task in tx.tasks_of_service(service.id) if not task.is_on_trial and not task.is_standby]:
         if is_switched(service) or condition_of(tx, task) is Condition.STARTING:
             stop(tx, task, StopReason.SWITCHED, removes=task.slot not in new_slots)
 

@@ -8,7 +8,7 @@ from core.model import Release, ReleasedService, Service, Task
 from core.settings.releases import Action, Method, Progress, Revert
 from core.settings.service import settings_of
 from manager.releases.standing import READY, Standing
-from manager.rules.clients import has_active_version, is_switched
+from manager.rules.clients import has_active_version, keeps_old_clients
 from manager.rules.conditions import serving_tasks
 from manager.rules.release_contents import index_of
 from manager.rules.releases import changed_services, has_mark, is_first, is_past_watch, services_of, unpacked
@@ -55,7 +55,7 @@ def exposure_of(view: View, release: Release, standings: Mapping[str, Standing])
     added = {member.name for member in members if member.action == Action.CREATE}
     routed = {name for name, service in services.items() if settings_of(service.spec).routes}
     exposed |= {name for name in routed - added if any(_reaches(view, services[name], item) for item in servers)}
-    is_repairing = any(is_dirty(view, task, services[name]) for name, tasks in unproved.items() for task in tasks)
+    is_repairing = any(is_dirty(view, task, server) for server in servers for task in unproved[server.spec.name])
     is_inherited = is_repairing or any(not has_mark(release, server) for server in servers)
     return Exposure(frozenset(exposed & routed), is_inherited=is_inherited, is_repairing=is_repairing)
 
@@ -144,7 +144,7 @@ def _has_clients(release: Release, member: ReleasedService, service: Service) ->
 
 def _reaches(view: View, client: Service, server: Service) -> bool:
     """Return whether the client's tasks get the server's new ones. After a switch, old tasks keep reaching old ones."""
-    old_clients = server.trial.old_clients if server.trial and is_switched(server) else ()
+    old_clients = server.trial.old_clients if server.trial and keeps_old_clients(server) else ()
     tasks = (task for task in serving_tasks(view, client) if has_active_version(client, task))
     return any(task.id not in old_clients for task in tasks)
 

@@ -6,7 +6,7 @@ from functools import cached_property
 from itertools import count, islice
 from typing import NamedTuple
 
-from core.model import MainTask, Node, Release, Service, ServiceMode, ServiceSpec, Task
+from core.model import MainTask, Node, Release, Service, ServiceMode, ServiceSpec, Task, TaskState
 from core.model.releases import ReleaseMark
 from core.settings.service import settings_of, with_kept_replicas
 from manager.orchestrator.replicated import removal_order
@@ -19,7 +19,15 @@ from manager.rules.platforms import suits_image
 from manager.rules.release_contents import index_of, sidecars_in
 from manager.rules.releases import unpacked
 from manager.rules.sidecars import shares_of, tasks_beside
-from manager.rules.tasks import example_task, has_old_sidecar, has_old_spec, in_order, is_live, replicas_of
+from manager.rules.tasks import (
+    example_task,
+    has_old_sidecar,
+    has_old_spec,
+    in_order,
+    is_live,
+    replaces_tasks,
+    replicas_of,
+)
 from manager.scheduler.dry_run import Demand
 from manager.scheduler.memory import UNMEASURED, MemoryUse
 from manager.scheduler.requirements import Requirements, current_requirements
@@ -84,13 +92,23 @@ class GroupChange:
         """The task of each slot from which the update begins."""
         before = self.before
         are_on_trial = before is not None and before.trial is not None and self.old_spec is before.spec
-        tasks = in_order(task for task in self._live_tasks if task.is_on_trial == are_on_trial)
+        tasks = in_order(task for task in self._live_tasks if task.is_on_trial == are_on_trial and not task.is_standby)
         return {slot_of(task): task for task in reversed(tasks)}
 
     @cached_property
     def leftovers(self) -> list[Task]:
         """The other tasks of an unfinished update, whose room the release gets."""
         return [task for task in self._live_tasks if self.old_tasks.get(slot_of(task)) is not task]
+
+    @cached_property
+    def proved(self) -> list[Task]:
+        """Those of the `leftovers` that run the version to which a revert returns."""
+        earlier = unpacked(self.release.specs).earlier.get(self.name) if self.leftovers else None
+        if earlier is None:
+            return []
+        running = (task for task in self.leftovers if task.status.state is TaskState.RUNNING)
+        settled = (task for task in running if not task.is_on_trial and not task.is_leaving)
+        return [task for task in settled if _has_version(task, earlier)]
 
     @cached_property
     def surplus(self) -> list[Task]:
@@ -189,6 +207,10 @@ class GroupChange:
 def main_name(spec: ServiceSpec) -> str:
     sidecar = settings_of(spec).sidecar
     return sidecar.main if sidecar else spec.name
+
+
+def _has_version(task: Task, spec: ServiceSpec) -> bool:
+    return not replaces_tasks(task.spec, replace(spec.task, force_update=task.spec.force_update))
 
 
 def _as_released(view: View, release: Release, spec: ServiceSpec) -> Service:

@@ -12,7 +12,7 @@ from dataclasses import replace
 
 from core.model import Release, Task
 from core.model.releases import UpdatePlan
-from core.settings.releases import ORDER_KEY, Method
+from core.settings.releases import ORDER_KEY, Method, Revert
 from core.settings.service import settings_of
 from core.units import format_size
 from manager.releases.plan.changes import GroupChange, Step
@@ -31,11 +31,14 @@ def fitted(view: View, release: Release, wished: Plans, memory: MemoryUse) -> Pl
     """Return plans that fit. `wished` has all changes in the release's order."""
     needed = sum(change.memory for change in wished) * HEADROOM
     tight = {node_id: size for node_id, size in memory.available.items() if size < needed}
+    with_standby = {change: _with_standby(change, plan) for change, plan in wished.items()}
     if not any(_competes(change, plan, bool(tight)) for change, plan in wished.items()):
-        return wished
+        return with_standby
     run = DryRun(view, memory._replace(available=tight))
     for task in _removed_first(view, release):
         run.remove(task)
+    if with_standby != wished and _fit(run, with_standby, at_once=True):
+        return _with_task_limits(run, with_standby, at_once=True)
     if _fit(run, wished, at_once=True):
         return _with_task_limits(run, wished, at_once=True)
     plans = _in_turns(run, wished)
@@ -43,6 +46,11 @@ def fitted(view: View, release: Release, wished: Plans, memory: MemoryUse) -> Pl
         if plan is IN_BATCHES:
             plans[change] = _switch_or_batches(run, plans, change, wished[change])
     return _with_task_limits(run, _with_predecessors(run, plans))
+
+
+def _with_standby(change: GroupChange, plan: UpdatePlan) -> UpdatePlan:
+    is_useful = plan.method == Method.SWITCH and change.release.options.revert != Revert.NEVER and change.proved
+    return replace(plan, keeps_standby=True) if is_useful else plan
 
 
 def _switch_or_batches(run: DryRun, plans: Plans, change: GroupChange, switch: UpdatePlan) -> UpdatePlan:
@@ -165,7 +173,8 @@ def _carry_out(run: DryRun, change: GroupChange, plan: UpdatePlan, keeps_old: bo
     mark = run.mark
     keeps_old = keeps_old or plan.method == Method.SWITCH
     for task in change.leftovers if keeps_old else (*change.leftovers, *change.surplus):
-        run.remove(task)
+        if not (plan.keeps_standby and task in change.proved):
+            run.remove(task)
     added = [step for step in change.steps if step.old is None]
     replacing = [step for step in change.steps if step.old is not None]
     waiting = [step for step in added if not _take_step(run, step, plan, keeps_old)]

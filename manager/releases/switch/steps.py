@@ -24,11 +24,11 @@ from core.settings.updates import MAX_SWITCHED
 from manager.orchestrator.rollout import DEFAULT_MONITOR
 from manager.orchestrator.update_details import details_of, with_message
 from manager.orchestrator.update_status import HALTED, IN_PROGRESS, config_of, finish, pause, state_of
-from manager.rules.clients import is_switched, is_switching, pool_move_of
+from manager.rules.clients import is_switched, is_switching, may_get_clients, pool_move_of
 from manager.rules.conditions import serves
 from manager.rules.nodes import is_silent
 from manager.rules.releases import active_release, is_past_watch
-from manager.rules.tasks import is_dead, is_wanted, neighbours, replaces_tasks, replicas_of
+from manager.rules.tasks import is_dead, is_live, is_wanted, neighbours, replaces_tasks, replicas_of
 from manager.rules.waits import may_still_run
 from manager.state.store import Transaction, View
 from manager.stops.gate import stop
@@ -51,7 +51,21 @@ def begin_switch(tx: Transaction, before: Service, service: Service, old_clients
         return  # the switch of a superseded release goes on, or has ended
     status = service.update_status or with_message(UpdateStatus(UpdateState.UPDATING, now), IN_PROGRESS)
     trial = Trial(version_of(before, serving), is_switch=True, old_clients=old_clients)
+    if before.trial is not None and (serving is before.spec or before.trial.old_clients_reach_standby):
+        trial = _with_earlier_clients(tx, service, trial, before.trial.old_clients)
     tx.change(service, trial=trial, previous_spec=serving, update_status=status)
+
+
+def _with_earlier_clients(view: View, service: Service, trial: Trial, earlier: tuple[str, ...]) -> Trial:
+    """Return the switch without tying the old clients of a superseded one to its version, which they have never used.
+
+    While some of them have clients themselves, they keep reaching the tasks on standby.
+    """
+    clients = (task for task in map(view.task, earlier) if task is not None and task.service_id != service.id)
+    are_in_use = any(is_live(task) and may_get_clients(view, task) for task in clients)
+    if are_in_use and any(task.is_standby and is_live(task) for task in view.tasks_of_service(service.id)):
+        return replace(trial, old_clients=earlier, old_clients_reach_standby=True)
+    return replace(trial, old_clients=tuple(task_id for task_id in trial.old_clients if task_id not in earlier))
 
 
 def report_failure(tx: Transaction, service: Service, failure: UpdateFailure) -> None:

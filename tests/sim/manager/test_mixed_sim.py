@@ -51,6 +51,12 @@ def test_broken_versions_do_not_serve_for_long(seed: int) -> None:
     check(BrokenSimulation(seed), f"--broken {seed}")
 
 
+@pytest.mark.release
+@pytest.mark.parametrize("seed", [209, 300, 362, 413, 530, 689, 734])
+def test_earlier_failures_with_broken_versions_do_not_return(seed: int) -> None:
+    check(BrokenSimulation(seed), f"--broken {seed}")
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", seeds("0-5"))
 def test_versions_that_fail_their_smoke_tests_reach_no_visitor(seed: int) -> None:

@@ -249,7 +249,7 @@ def is_live(task: Task) -> bool:
 
 
 def holds_slot(task: Task) -> bool:
-    return is_live(task) and not task.is_leaving
+    return is_live(task) and not task.is_leaving and not task.is_standby
 
 
 def _assigns_task(event: Event) -> bool:

@@ -22,6 +22,10 @@ class Memory:
         self._places: dict[str, int] = {}
         world.containers.on_start.append(self._check_start)
 
+    @property
+    def is_tight(self) -> bool:
+        return bool(self._places)
+
     def make_tight(self, rng: Random) -> None:
         for node in self._world.view.nodes():
             self._places[node.id] = len(self._holders(node.id)) + rng.choice([0, 0, 0, 1, 2])

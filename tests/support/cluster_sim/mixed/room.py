@@ -55,6 +55,17 @@ def fits_one_at_a_time(world: MixedWorld, specs: Collection[ServiceSpec]) -> boo
     return all(_slot_fits(world, spec, slot + 1, demand) for spec in specs for slot in range(_replicas(world, spec)))
 
 
+def fits_beside_all(world: MixedWorld, specs: Collection[ServiceSpec]) -> bool:
+    """Return whether all tasks of these specs could start beside those that have a node, wherever they are put."""
+    demand = sum(_replicas(world, spec) * cpus_of(spec.task) for spec in specs)
+    placed = [task for task in world.view.tasks() if TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING]
+    for spec in specs:
+        nodes = [node for node in world.view.nodes() if suits(node, spec.task)]
+        if cpus_of(spec.task) and sum(_capacity(node) - _reserved_on(node, placed) for node in nodes) < demand:
+            return False
+    return True
+
+
 def _slot_fits(world: MixedWorld, spec: ServiceSpec, slot: int, demand: int) -> bool:
     """`demand` is the number of CPUs that the whole stack reserves."""
     nodes = [node for node in _nodes_with_data(world, spec.task, slot) if suits(node, spec.task)]

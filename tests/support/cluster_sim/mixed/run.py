@@ -64,7 +64,7 @@ class MixedSimulation:
         self._faults = self.FAULTS(world)
         self._serving = ServingRules(world, self._addresses, announcements, self._faults)
         self._releases = ReleaseRules(world, self._addresses, self._faults)
-        self._slots = SlotRules(world, self._addresses, self._faults)
+        self._slots = SlotRules(world, self._addresses, self._faults, self._memory)
         self._holds = HoldRules(world, self._faults)
         self._replicas = ReplicaRules(world, announcements, self._faults)
         self._writers = WriterRules(world, announcements, self._faults)

@@ -1,21 +1,23 @@
-"""A slot without a serving task keeps a version that can run.
+"""A slot without a serving task keeps a version that can run, and the last proved version stays until a success.
 
 So an update gives up no prepared task there before the next one is prepared. And a release does not leave a slot
-waiting for a node, while one could run the last version that has succeeded.
+waiting for a node, while one could run the last version that has succeeded. A switch keeps that version's tasks,
+also if it supersedes another one, unless the nodes lack the room. Only a task with a connection pool stops early.
 """
 
 from collections.abc import Iterator
 
 from core.clock import SECOND
 from core.model import ServiceSpec, Task, TaskState
-from core.settings.releases import Revert, State
+from core.settings.releases import Method, Revert, State
 from manager.rules.releases import unpacked
 from manager.state.store import Commit
 from tests.support.cluster_sim.log_rules import is_live
 from tests.support.cluster_sim.mixed import room
 from tests.support.cluster_sim.mixed.addresses import Addresses
 from tests.support.cluster_sim.mixed.faults import Faults
-from tests.support.cluster_sim.mixed.specs import GLOBAL, LISTENERS, WORKER, label_of, place_of
+from tests.support.cluster_sim.mixed.memory import Memory
+from tests.support.cluster_sim.mixed.specs import GLOBAL, LISTENERS, WORKER, label_of, place_of, version_and_image
 from tests.support.cluster_sim.mixed.world import MixedWorld
 
 _SERVERS = (*LISTENERS, WORKER, GLOBAL)
@@ -25,12 +27,13 @@ _LONGEST_WAIT = 60
 
 
 class SlotRules:
-    def __init__(self, world: MixedWorld, addresses: Addresses, faults: Faults) -> None:
+    def __init__(self, world: MixedWorld, addresses: Addresses, faults: Faults, memory: Memory) -> None:
         self._world = world
         self._view = world.view
         self._story = world.story
         self._addresses = addresses
         self._faults = faults
+        self._memory = memory
         self._waiting_since: dict[str, int] = {}
         """By the ids of the tasks in `_stranded`."""
         world.after(_PERIOD, self._check_waits)
@@ -41,11 +44,31 @@ class SlotRules:
                 self._check_stop(item)
 
     def _check_stop(self, task: Task) -> None:
-        if task.service_name not in _SERVERS or task.status.state is not TaskState.READY or not self._goes_forward():
-            return
-        if any(place_of(other) == place_of(task) for other in self._addresses.tasks_of(task.service_name)):
+        if task.service_name not in _SERVERS or not task.node_id or not self._goes_forward():
             return
         if self._faults.affect(task.node_id) or not room.suits(self._view.node(task.node_id), task.spec):
+            return
+        if task.status.state is TaskState.READY:
+            self._check_prepared(task)
+        elif task.status.state is TaskState.RUNNING and not task.is_leaving and not task.status.has_pool:
+            self._check_proved(task)
+
+    def _check_proved(self, task: Task) -> None:
+        release = self._world.newest_release()
+        wanted, earlier = unpacked(release.specs)
+        name = task.service_name
+        plan = next((member.plan for member in release.services if member.name == name), None)
+        if plan is None or plan.method != Method.SWITCH or release.watch.is_over or name not in earlier:
+            return
+        is_proved = version_and_image(task.spec) == version_and_image(earlier[name].task)
+        if not is_proved or self._memory.is_tight or not room.fits_beside_all(self._world, wanted.values()):
+            return
+        slot = self._live_tasks_in_slot_of(task)
+        if all(version_and_image(other.spec) != version_and_image(task.spec) for other in slot):
+            self._story.fail("the last proved version stops before a success", label_of(task), name)
+
+    def _check_prepared(self, task: Task) -> None:
+        if any(place_of(other) == place_of(task) for other in self._addresses.tasks_of(task.service_name)):
             return
         others = self._live_tasks_in_slot_of(task)
         if others and all(other.spec != task.spec and other.status.state < TaskState.READY for other in others):

@@ -57,6 +57,15 @@ def test_prepared_task_starts_unless_that_of_a_second_deployment_is_prepared(mis
     assert site.running_images("shop_worker") == ["worker:2"]
 
 
+def test_restart_goes_on_when_an_update_in_batches_begins():
+    site = deployed(server("shop_worker", "worker:1"))
+    crash(site)
+    site.send(server("shop_worker", "slow:60"))
+    site.run(5)
+    assert site.running_images("shop_worker") == ["worker:1"]
+    assert site.finish(2).state == State.SUCCEEDED
+
+
 def test_second_deployment_that_is_prepared_in_time_skips_the_first():
     site = while_old_task_stops()
     site.send(worker("worker:3"))

@@ -3,10 +3,11 @@
 from dataclasses import dataclass
 
 from core.clock import SECOND
-from core.model import Task
+from core.model import Availability, Task
 from tests.support.cluster_sim.mixed.agent import MixedAgent
 from tests.support.cluster_sim.mixed.specs import label_of
 from tests.support.cluster_sim.mixed.world import MixedWorld
+from tests.support.cluster_sim.world import HEARTBEAT_TIMEOUT
 
 GRACE_PERIOD = 20
 """Seconds. A shorter stall must do no harm."""
@@ -114,6 +115,12 @@ class Faults:
     def affect(self, node_id: str) -> bool:
         """Return whether the node has a fault now, or has just had one."""
         return any(fault.node_id == node_id and fault.known_at >= self._world.now for fault in self._faults)
+
+    def have_taken(self, task: Task) -> bool:
+        """Return whether a fault has ended the task, or its node's grace period. A drain ends that period at once."""
+        is_drained = self._world.view.node(task.node_id).spec.availability is Availability.DRAIN
+        silence = HEARTBEAT_TIMEOUT // SECOND if is_drained else GRACE_PERIOD
+        return task.id in self._world.containers.taken or self.have_cut_off(task, silence)
 
     def have_cut_off(self, task: Task, seconds: int = GRACE_PERIOD) -> bool:
         """Return whether the task's node has been away for this long, until now or until a moment ago."""

@@ -6,9 +6,7 @@ a cron job gets its spec after the migration.
 
 from dataclasses import dataclass
 
-from core.clock import SECOND
 from core.model import (
-    Availability,
     Node,
     Release,
     Service,
@@ -26,7 +24,7 @@ from manager.state.store import Commit, EventKind
 from tests.support.cluster_sim.log_rules import is_live
 from tests.support.cluster_sim.mixed import room
 from tests.support.cluster_sim.mixed.addresses import Addresses
-from tests.support.cluster_sim.mixed.faults import GRACE_PERIOD, Faults
+from tests.support.cluster_sim.mixed.faults import Faults
 from tests.support.cluster_sim.mixed.specs import (
     API,
     CRON,
@@ -43,7 +41,6 @@ from tests.support.cluster_sim.mixed.specs import (
     version_of,
 )
 from tests.support.cluster_sim.mixed.world import MixedWorld
-from tests.support.cluster_sim.world import HEARTBEAT_TIMEOUT
 
 
 @dataclass
@@ -187,17 +184,11 @@ class ReleaseRules:
             return True  # the failed switch of a superseded release is reverted
         if goes_back or version_of(task.spec) in self._restored:
             return True
-        if all(map(self._is_lost, self._last)):
+        if all(map(self._faults.have_taken, self._last)):
             return True  # faults have taken the new version, so only the old one can keep the site up
         # In an update in batches, an old task serves again when its node is back.
         only_joins = {item.id for item in before} <= {item.id for item in after}
         return only_joins and self._faults.affect(task.node_id)
-
-    def _is_lost(self, task: Task) -> bool:
-        """Return whether a fault has ended the task, or its node's grace period. A drain ends that period at once."""
-        is_drained = self._world.view.node(task.node_id).spec.availability is Availability.DRAIN
-        silence = HEARTBEAT_TIMEOUT // SECOND if is_drained else GRACE_PERIOD
-        return task.id in self._world.containers.taken or self._faults.have_cut_off(task, silence)
 
 
 def _is_same(one: TaskSpec, other: TaskSpec) -> bool:

@@ -94,7 +94,7 @@ class ServingRules:
                 self._check_outage(task)
 
     def _is_excused(self, task: Task, has_others: bool) -> bool:
-        if task.id in self._world.containers.taken or self._faults.have_cut_off(task):
+        if self._faults.have_taken(task):
             return True
         if has_others and self._faults.affect(task.node_id):
             return True  # clients avoid a silent node, unless it has the last tasks

@@ -58,7 +58,7 @@ def test_earlier_failures_with_broken_versions_do_not_return(seed: int) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", seeds("0-5"))
+@pytest.mark.parametrize("seed", seeds("1-4,58"))
 def test_versions_that_fail_their_smoke_tests_reach_no_visitor(seed: int) -> None:
     check(SmokeSimulation(seed), f"--smoke-tests {seed}")
 

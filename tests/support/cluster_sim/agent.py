@@ -235,7 +235,8 @@ class SimAgent:
 
     def _describe(self, engine_error: str) -> None:
         """Change the node's description. A connected agent begins a new session to send the description."""
-        repaired = engine_error == "" and self._world.now >= self._engine_back
+        # The world waits in seconds, so an event can come a nanosecond early.
+        repaired = engine_error == "" and self._world.now + 1 >= self._engine_back
         if engine_error or repaired:
             self.description = replace(self.description, engine_error=engine_error)
             if self.connected:

@@ -15,6 +15,7 @@ from manager.rules.bindings import has_order_start_first, size_of, users_of
 from manager.rules.conditions import RUNS, condition_of
 from manager.rules.data import DataMount, data_mounts, node_with_cache, unbound_data, written_data
 from manager.rules.handover import common_ports
+from manager.rules.host_ports import NO_FREE_NODE, needs_ports_of_old_tasks
 from manager.rules.nodes import hostname_of
 from manager.rules.sidecars import is_sidecar, main_of, members_of
 from manager.rules.tasks import may_have, replaces_tasks, satisfies
@@ -131,7 +132,7 @@ def restarts(view: View, proposal: Proposal) -> Iterator[Hazard]:
 
 
 def ports_in_mode_host(view: View, proposal: Proposal) -> Iterator[Hazard]:
-    """Announce the ports that change from mode ingress to mode host."""
+    """Announce the ports that leave the mode ingress, and an update that cannot start first for such a port."""
     for old, new in service_changes(view, proposal):
         if old is None or not running_tasks(view, old):
             continue
@@ -144,6 +145,10 @@ def ports_in_mode_host(view: View, proposal: Proposal) -> Iterator[Hazard]:
                 "host, a node responds again only when it runs a new task"
             )
             yield Hazard(HazardCode.STOPPED, message, service=name)
+        updated = replace(new, spec_version=old.spec_version + 1)
+        is_update = proposal.deployment is None and not proposal.is_planned  # a release announces its own methods
+        if is_update and has_order_start_first(view, new) and needs_ports_of_old_tasks(view, updated):
+            yield Hazard(HazardCode.RESTARTED, f"{name} stops each old task first: {NO_FREE_NODE}", service=name)
 
 
 def _is_shared(view: View, mount: DataMount) -> bool:

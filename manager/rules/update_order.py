@@ -25,6 +25,7 @@ from core.settings.releases import ORDER_KEY, REPLICAS_KEY, Action, Method, Stat
 from core.settings.service import settings_of
 from manager.rules.bindings import absent_volume, exclusive_volumes
 from manager.rules.clients import listens, open_ports_of
+from manager.rules.host_ports import NO_FREE_NODE, needs_ports_of_old_tasks
 from manager.rules.impairments import hang_of
 from manager.rules.members import quorum_of
 from manager.rules.nodes import may_be_sound
@@ -97,6 +98,8 @@ def against_overlap(
     if not asks:
         needs += [need for member in group for need in exclusive_needs(member.spec)]
         needs += _unknown_clients(view, service)
+    elif needs_ports_of_old_tasks(view, service):
+        needs.append(Obstacle(NO_FREE_NODE, "ports", "Use the mode ingress"))
     if has_default_order and _is_single(service):
         needs.append(_ONE_REPLICA)
     yield from needs

@@ -11,6 +11,7 @@ from core.settings.stops import StopReason
 from core.settings.volumes import without_volume_settings
 from manager.orchestrator.ordered import waits_for_slot
 from manager.rules.bindings import exclusive_volumes
+from manager.rules.host_ports import needs_ports_of_old_tasks
 from manager.state.store import Commit, Event, EventKind, slot_of
 from tests.support.cluster_sim.updates import UpdateProgress, config_of, is_good, is_usable
 from tests.support.cluster_sim.volume_rules import is_stopped_for_volume, waits_for_move
@@ -213,6 +214,8 @@ class LogRules:
         if node is None or not is_good(node):
             return False
         if exclusive_volumes(self._store, service) or is_stopped_for_volume(self._store, task):
+            return False
+        if needs_ports_of_old_tasks(self._store, service):
             return False
         placement = service.spec.task.placement
         zones = [item.removeprefix("node.labels.zone==") for item in placement.constraints] if placement else []

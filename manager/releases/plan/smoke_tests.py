@@ -19,6 +19,8 @@ from manager.rules.smoke_tests import gets_new_tasks, pending_tests, untested_ta
 from manager.state.store import View
 from manager.transactions.services import port_holders
 
+_HIDDEN = "because the test reaches it only through an unchanged service (name it in the test's depends_on)"
+
 
 def check_smoke_test(spec: ServiceSpec, stack: Mapping[str, ServiceSpec]) -> None:
     """Raise InvalidArgument if the service cannot be a smoke test, or depends on one without being one."""
@@ -67,7 +69,9 @@ def with_tested_services(view: View, release: Release) -> Release:
     for name in renewed:
         member = members[name]
         if main_name(wanted[name]) == name and not member.is_one_shot and _has_visitors(view, member, wanted[name]):
-            members[name] = _with_wait(view, release, member, name in hidden, name in needed_early)
+            members[name] = _with_wait(view, release, member, name in needed_early)
+            if name in hidden and members[name].awaits_tests:
+                members[name] = replace(member, untested=_HIDDEN)
 
     def is_awaited(name: str) -> bool:
         """Files often lack `depends_on`, so a test may need all but the workers."""
@@ -103,13 +107,8 @@ def _needed_early(view: View, release: Release) -> Collection[str]:
     return names
 
 
-def _with_wait(
-    view: View, release: Release, member: ReleasedService, is_hidden: bool, is_needed_early: bool
-) -> ReleasedService:
+def _with_wait(view: View, release: Release, member: ReleasedService, is_needed_early: bool) -> ReleasedService:
     spec = unpacked(release.specs).wanted[member.name]
-    if is_hidden:
-        why = "because the test reaches it only through an unchanged service (name it in the test's depends_on)"
-        return replace(member, untested=why)
     if is_needed_early:
         return replace(member, untested="because another service needs the room or port of its old tasks")
     if settings_of(spec).quorum:

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from core.docker.images import BUILD_INPUTS, DEFAULT_TAG, cluster_reference, is_cluster_image, split_reference
 from core.errors import NotFound
 from core.settings.labels import IMAGE
-from core.settings.releases import State
+from core.settings.releases import SmokeState, State
 from pyswarm.client.compose.builds import built_name, name_part
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import service_name
@@ -24,6 +24,7 @@ from pyswarm.client.formatting import tagged_image_name
 from pyswarm.client.images.upload import IMAGES, report_deletions, store_sent_image
 from pyswarm.client.lookups import services_by_name, specs_of
 from pyswarm.client.texts.releases import commit_of
+from pyswarm.client.texts.smoke_tests import tests_in
 from pyswarm.common import api
 
 
@@ -37,7 +38,7 @@ def with_promoted_images(
     source = options.images_from
     if not source:
         return desired
-    release = _succeeded_release(client, source)
+    release = _succeeded_release(client, source, options)
     running = specs_of(services_by_name(client, source))
     _check_no_image_was_changed(client, release, running)
     keys = {service_name(desired.name, key): key for key in desired.source.services}
@@ -83,16 +84,25 @@ def store_copies(client: Client, promotion: Promotion, reporter: Reporter) -> No
         report_deletions(copy, reporter.warn_once)
 
 
-def _succeeded_release(client: Client, source: str) -> api.Release:
+def _succeeded_release(client: Client, source: str, options: DeployOptions) -> api.Release:
     releases = client.ask(releases_read(source))
     if not releases:
         access = "" if client.is_admin else ", or you may not read it. An admin can grant viewer:TEAM"
         raise OperationFailed(f"stack {source} has no releases{access}")
     last = releases[0]
     if last["State"] != State.SUCCEEDED:
+        is_reverted = last["State"] == State.REVERTED
+        way_out = f". To confirm the version that serves, run `pyswarm stack restart {source}`" if is_reverted else ""
         raise OperationFailed(
             f"the last release of {source} has not succeeded (release {last['Number']}: {last['State']}). Promote its "
-            f"images after one has: see `pyswarm stack releases {source}`"
+            f"images after one has: see `pyswarm stack releases {source}`{way_out}"
+        )
+    deployed = next((release for release in releases if not release.get("IsRestart")), last)
+    # A test that was skipped also keeps its earlier image, which may not suit the new version.
+    if tests_in(deployed, SmokeState.SKIPPED) and not options.skip_smoke_tests:
+        raise OperationFailed(
+            f"release {deployed['Number']} of {source} has skipped its smoke tests: deploy that stack again with them, "
+            "or add --skip-smoke-tests here too"
         )
     return last
 

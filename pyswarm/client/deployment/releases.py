@@ -122,6 +122,8 @@ def _source_of(desired: DesiredStack) -> Mapping[str, object]:
         return {**commit_in(folder), "Origin": origin_of(folder), "CommitTime": commit_time_in(folder)}
     source = desired.promotion.release
     commit = {key: value for key, value in source.items() if key in ("Commit", "CommitTime", "Dirty")}
+    if commit and commit_in(folder).get("Dirty"):  # all but the images comes from these files
+        commit["Dirty"] = True
     return {**commit, "Origin": origin_of(folder), "ImagesFrom": f"{source['Stack']}/{source['Number']}"}
 
 

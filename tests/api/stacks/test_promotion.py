@@ -128,6 +128,25 @@ async def test_promotion_shows_the_commit_of_its_images(stacks: Stacks, pyswarm)
     assert listed.lines == [f"{staged}-dirty Promotion of release 2 of staging: v1.0"]
 
 
+@pytest.mark.programs("git")
+async def test_promotion_shows_uncommitted_changes_of_its_own_files(stacks: Stacks, pyswarm):
+    web = await stacks.built(V1)
+    await stacks.stage(db=DB)
+    (stacks.folder / "compose.yml").write_text(json.dumps({"services": {"web": web}}))
+    staged = commit_all(stacks.folder)
+    await stacks.stage(web=web)
+    await stacks.promote(web=BUILT | {"environment": {"MODE": "x"}})
+    for stack, commit in (("staging", staged), ("shop", f"{staged}-dirty")):
+        assert (await pyswarm("stack", "releases", "--format={{.Commit}}", stack)).lines[0] == commit
+
+
+async def test_release_that_has_skipped_its_tests_is_promoted_only_without_tests(stacks: Stacks):
+    smoke = {"image": "postgres:17", "depends_on": ["web"], "x-smoke-test": True}
+    await stacks.stage("--skip-smoke-tests", web=await stacks.built(V1), smoke=smoke)
+    assert "release 1 of staging has skipped its smoke tests" in await stacks.refusal(web=BUILT, smoke=smoke)
+    assert (await stacks.promote("--skip-smoke-tests", web=BUILT, smoke=smoke)).exit == 0
+
+
 async def test_only_a_succeeded_release_is_promoted(stacks: Stacks, pyswarm):
     assert "stack staging has no releases" in await stacks.refusal(web=BUILT)
     await stacks.stage(web=await stacks.built(V1))

@@ -171,6 +171,12 @@ def test_service_behind_an_unchanged_one_is_tested_after_its_switch():
     assert set(site.of_name("api")) == {"api:2"}
 
 
+def test_plan_advises_no_dependency_that_would_not_help():
+    site = deployed(app("db", "db:1", **METHODS["stop-first"]), web("web:1", needs="db"), smoke())
+    site.send(app("db", "db:2", **METHODS["stop-first"]))
+    assert member(site, 2, "db").untested == "because it stops first, and no route lets its clients wait"
+
+
 def test_database_does_not_wait_for_the_test():
     site = deployed(app("db", "db:1", **METHODS["stop-first"]), web("web:1", needs="db"), smoke())
     site.send(app("db", "db:2", **METHODS["stop-first"]), web("web:2", needs="db"))

@@ -12,7 +12,7 @@ NO_FREE_NODE = "its port in mode host is in use on each node that suits it"
 
 
 def needs_ports_of_old_tasks(view: View, service: Service) -> bool:
-    """Return whether an outdated, running task has a port of the service, and no further node could take its successor."""
+    """Return whether an outdated, running task has a port of the service, and no other node can take its successor."""
     if not _in_mode_host(service.spec.endpoint.ports if service.spec.endpoint else ()):
         return False
     tasks = (task for task in view.tasks_of_service(service.id) if task.status.state is TaskState.RUNNING)

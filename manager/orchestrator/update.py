@@ -267,7 +267,8 @@ class UpdateSupervisor:
             if task is not kept or _is_surplus(tx, service, task):
                 stop(tx, task, StopReason.UNDONE)
             elif start_first and _would_end_outage(tx, service, task):
-                start_task(tx, service, task)
+                if not task.replaces:  # a prepared successor starts when its predecessor has stopped
+                    start_task(tx, service, task)
             elif not start_first or task.desired_state < TaskState.RUNNING or service.wait_reason:
                 stop(tx, task, StopReason.UPDATE, now)
 
@@ -280,8 +281,8 @@ def _is_surplus(view: View, service: Service, task: Task) -> bool:
 
 
 def _would_end_outage(view: View, service: Service, task: Task) -> bool:
-    """Return whether the task restarts a slot, and only waits for the restart delay. The new image may take long."""
-    only_waits = task.desired_state is TaskState.READY and was_placed(task) and not task.replaces
+    """Return whether the task only waits for the restart delay, or for a stop. The new image may take long."""
+    only_waits = task.desired_state is TaskState.READY and was_placed(task)
     goes_forward = state_of(service) is not UpdateState.ROLLBACK_STARTED and not service.wait_reason
     return only_waits and goes_forward and is_safe(view, service)
 

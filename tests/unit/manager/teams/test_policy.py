@@ -533,7 +533,7 @@ async def test_unknown_field_is_refused_unless_it_has_its_default(world: Control
 
 REFUSED_LABELS = """pyswarm.path. pyswarm.docker-socket pyswarm.stopped pyswarm.pins pyswarm.port-handover pyswarm.trial
     pyswarm.move-volumes pyswarm.former-heartbeat pyswarm.former-availability pyswarm.secret-reader pyswarm.executor
-    pyswarm.cache-origin pyswarm.cache-access pyswarm.zone pyswarm.no-encrypt-networks"""
+    pyswarm.cache-origin pyswarm.cache-access pyswarm.zone pyswarm.no-encrypt-networks pyswarm.take-port"""
 """A path's label is accepted only together with its bind mount."""
 
 

@@ -12,8 +12,8 @@ jobs:
       fail-fast: false
       matrix: # a single runner takes them in turn
         suite:
-          [release, searches, machines, gallery, failover, faults, deployments, networks, volumes, executors,
-           operations, guides, peers, simulations, alone]
+          [release, searches, machines, simulations, gallery, failover, faults, deployments, networks, volumes,
+           executors, operations, guides, peers, alone]
     steps:
       - uses: actions/checkout@v5
       - run: scripts/test --suite ${{ matrix.suite }}

@@ -68,7 +68,7 @@ ONLY_PYSWARM_IN = {
     | {"--no-cron", "--no-autoscale", "--no-canary", "--route-add", "--route-rm"},
     "service logs": {"--grep"},
     "node rm": {"--drain", "--ssh"},
-    "node update": {"--move-volumes", "--detach", "--force"},
+    "node update": {"--move-volumes", "--take-port", "--detach", "--force"},
     "swarm init": {"--ssh", "--package", "--context-name", "--encrypt-networks", "--executor"},
     "swarm update": {"--encrypt-networks", "--yes"},
     "swarm join": {"--executor"},

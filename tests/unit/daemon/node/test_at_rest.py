@@ -17,7 +17,7 @@ from tests.support.servers.local_nodes import local_nodes
 HEARTBEAT = "worker.session.session"
 PERMITTED = {
     HEARTBEAT: "the node's heartbeats",
-    "manager.dispatcher.liveness": "missing heartbeats, and stalls of the leader",
+    "manager.dispatcher.liveness_monitor": "missing heartbeats, and stalls of the leader",
     "manager.dispatcher.leader_term": "changes of the Raft members, which cause no event",
     "manager.server.roles": "the same",
     "manager.server.cluster_clock": "steps of the clock",

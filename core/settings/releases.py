@@ -83,13 +83,13 @@ FOR_DATA = (Spared.DATA, Spared.RETURNED)
 
 
 class SmokeState(StrEnum):
-    """What a release does with a smoke test. One that has failed is the release's cause."""
+    """The state of a smoke test in a release. A failure has no state: it is stored as the release's cause."""
 
     NOT_NEEDED = "not-needed"
     SKIPPED = "skipped"
     DUE = "due"
     REPEATED = "repeated"
-    """A node's fault has spoilt the first run."""
+    """The test runs again, because a node had a fault during the first run."""
     PASSED = "passed"
 
 

@@ -29,7 +29,7 @@ class Effect(Enum):
 
 
 class Outcome(Enum):
-    """What has become of a client's changes."""
+    """Whether a client's change was made, or only may have been made."""
 
     MADE = auto()
     UNKNOWN = auto()

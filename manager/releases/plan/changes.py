@@ -102,7 +102,7 @@ class GroupChange:
 
     @cached_property
     def proved(self) -> list[Task]:
-        """Those of the `leftovers` that run the version to which a revert returns."""
+        """The tasks in `leftovers` that run the last successful version. A revert can use them."""
         earlier = unpacked(self.release.specs).earlier.get(self.name) if self.leftovers else None
         if earlier is None:
             return []

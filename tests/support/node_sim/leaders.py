@@ -51,7 +51,7 @@ def _starved(world: World) -> None:
 
 
 def _irreplaceable(world: World) -> None:
-    """Of two managers, the other one cannot win an election, because it cannot ask the deaf leader for its vote."""
+    """Make the leader of two managers deaf. The other one needs its vote, and so cannot replace it."""
     _, workers = _form(world, 2)
     leader, watch = world.await_leader(), Watch(world)
     world.cut(product(world.hosts, [leader]), MANAGER_PORT)

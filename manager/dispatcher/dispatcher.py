@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any
 
 from core.clock import Clock
-from core.errors import FailedPrecondition, NotLeader, Unavailable
+from core.errors import FailedPrecondition, NotLeader, OutOfSequence, Unavailable
 from core.ids import IdSource
 from core.logs import logger
 from core.model import NodeDescription, Role
@@ -126,16 +126,16 @@ class Dispatcher[Feeds: Sequence[Feed]]:
         """Wait until this manager leads. A new leader ends these waits in batches.
 
         `asked` is done when the agent sends another message, to ask for a response now. A follower then raises
-        NotLeader. Raises Unavailable if this manager leads already, or if the registration has become outdated.
+        NotLeader. Raises OutOfSequence if this manager leads already, or if the registration has become outdated.
         """
         if self._term is not None:
-            raise Unavailable("this manager is the leader: open a normal session")
+            raise OutOfSequence("this manager is the leader: open a normal session")
         try:
             await self._standbys.wait(node_id, asked)
             if self._term is None:
                 raise self._not_leader()
             if not is_registered(self._store.node(node_id), description, addr):
-                raise Unavailable(f"node {node_id} is down or has changed since it registered: register again")
+                raise OutOfSequence(f"node {node_id} is down or has changed since it registered: register again")
         except BaseException:
             if self._term is not None:
                 self._term.standby_ended(node_id)

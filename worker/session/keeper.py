@@ -10,6 +10,7 @@ from core.errors import (
     AlreadyExists,
     DeadlineExceeded,
     NotLeader,
+    OutOfSequence,
     PermissionDenied,
     PyswarmError,
     Removed,
@@ -153,6 +154,10 @@ class SessionKeeper:
             self._note_failure(f"the leader is {error.leader}" if error.leader else "this manager knows no leader")
             self._redirected = self._managers.not_leader(self._addr, error.leader) and not self._redirected
             return self._redirected
+        except OutOfSequence as error:  # this manager leads, but cannot continue the standby session
+            self._note_failure(error.message)
+            self._backoff.reset()
+            return False  # it stays the first in the list
         except PyswarmError as error:
             self._broken = self._welcomed
             if self._failures.get(self._addr) != error.message:

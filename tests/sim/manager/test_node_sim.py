@@ -21,6 +21,10 @@ def test_rules_hold(mode: str, seed: int) -> None:
     run_seed(mode, seed)
 
 
+def test_agent_whose_standby_session_reaches_the_new_leader_too_late_tries_that_leader_again() -> None:
+    run_seed("leader", 280)
+
+
 def test_seed_is_repeatable() -> None:
     assert run_seed("force", 1) == run_seed("force", 1)
 

@@ -10,7 +10,7 @@ import pytest
 
 from core.clock import SECOND
 from core.codec import encode
-from core.errors import NotLeader, Unavailable
+from core.errors import NotLeader, OutOfSequence
 from core.model import Node, NodeDescription, NodeState, NodeStatus, TaskState
 from proto import dispatcher_pb2 as pb
 from tests.support.fakes.clock import ManualClock
@@ -123,5 +123,5 @@ async def test_leader_refuses_a_standby_session_and_keeps_the_session_of_the_nod
     async with leading() as leader, leader.agent("n1") as agent, leader.silent_agent("n1") as other:
         await agent.welcomed()
         await other.send(register=pb.Register(description=encode(DESCRIPTION), standby=True))
-        assert isinstance(await other.end(), Unavailable)
+        assert isinstance(await other.end(), OutOfSequence)
         assert leader.dispatcher.sessions["n1"].id == agent.session_id

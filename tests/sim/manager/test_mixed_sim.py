@@ -29,7 +29,7 @@ def check(simulation: MixedSimulation, arguments: str) -> None:
         pytest.fail("\n\n".join([hint, *map(str, violations.values())]), pytrace=False)
 
 
-@pytest.mark.parametrize("seed", [in_tier(seed) for seed in seeds("0-29,67,119,207,209,327,1515,1731")])
+@pytest.mark.parametrize("seed", [in_tier(seed) for seed in seeds("0-29,67,119,207,209,327,1073,1515,1731")])
 def test_mixed_features_keep_the_promises(seed: int) -> None:
     check(simulation_of(seed), str(seed))
 

@@ -37,13 +37,15 @@ def host_routes() -> tuple[str, ...]:
     The engine's bridges in its default address pools are left out, because they come and go with users' containers.
     Only its default bridge stays.
     """
-    passing = _numbers(lambda name: is_engine_bridge(name) and name != "docker0")
+    lasting = _numbers_except(lambda name: is_engine_bridge(name) and name != "docker0")
+    others = _numbers_except(is_bridge)
     found = {
         route.destination
-        for route in _routes(4, _numbers(is_bridge))
+        for route in _routes(4)
+        if others.issuperset(route.interfaces)
         if isinstance(route.destination, IPv4Network) and route.destination.prefixlen > 1
         if not route.destination.network_address.is_global
-        if passing.isdisjoint(route.interfaces) or not any(route.destination.subnet_of(pool) for pool in _ENGINE_POOLS)
+        if lasting.issuperset(route.interfaces) or not any(route.destination.subnet_of(pool) for pool in _ENGINE_POOLS)
     }
     return tuple(map(str, sorted(summarized(found.difference(map(IPv4Network, host_subnets())), _MOST_REPORTED))))
 
@@ -70,7 +72,7 @@ def overlapping_subnet(subnet: str) -> str:
 def diverted(networks: Networks) -> Iterator[NodeReport]:
     """Yield a problem for each network whose packets a routing rule sends elsewhere, for example into a VPN."""
     # The engine gives a new bridge its address first. The route appears when the bridge is up.
-    routed = {route.destination for version in (4, 6) for route in _routes(version, set()) if route.is_main}
+    routed = {route.destination for version in (4, 6) for route in _routes(version) if route.is_main}
     for network in networks.values():
         for item in network.settings.subnets:
             subnet, gateway = ip_network(item.subnet), ip_address(item.gateway)
@@ -91,12 +93,12 @@ def _used(version: int, is_ignored: Callable[[str], bool]) -> set[IPNetwork]:
     A route without a gateway counts as a link, unless it is larger than a site: VPNs have such routes for all of
     10.0.0.0/8. `is_ignored` gets the names of interfaces.
     """
-    ignored = _numbers(is_ignored)
+    counted = _numbers_except(is_ignored)
     found: set[IPNetwork] = {ip_network(server) for server in dns_servers()}
     for address in rtnetlink.addresses():
-        if address.interface not in ignored and not address.local.is_loopback:
+        if address.interface in counted and not address.local.is_loopback:
             found |= {address.subnet, ip_network(address.local)}
-    for route in _routes(version, ignored):
+    for route in (route for route in _routes(version) if counted.issuperset(route.interfaces)):
         found.update(map(ip_network, route.gateways))
         is_small = route.destination.prefixlen >= (SITE_PREFIX if version == 4 else _IPV6_SITE_PREFIX)
         if is_small and route.is_main and route.interfaces and not route.gateways:
@@ -113,12 +115,13 @@ def _outermost(subnets: Collection[IPNetwork]) -> Iterator[IPNetwork]:
             last = subnet
 
 
-def _routes(version: int, ignored: set[int]) -> Iterable[Route]:
-    return (route for route in islice(rtnetlink.routes(version), _MOST_READ) if ignored.isdisjoint(route.interfaces))
+def _routes(version: int) -> Iterable[Route]:
+    return islice(rtnetlink.routes(version), _MOST_READ)
 
 
-def _numbers(is_wanted: Callable[[str], bool]) -> set[int]:
-    return {number for number, name in socket.if_nameindex() if is_wanted(name)}
+def _numbers_except(is_ignored: Callable[[str], bool]) -> set[int]:
+    """Return the numbers of the other interfaces. A list of the ignored ones would miss a bridge created meanwhile."""
+    return {number for number, name in socket.if_nameindex() if not is_ignored(name)}
 
 
 def _source_for(address: IPAddress) -> IPAddress | None:

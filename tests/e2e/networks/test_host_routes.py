@@ -1,6 +1,7 @@
 """A node finds the addresses that its host uses or routes to."""
 
 import re
+import socket
 from collections.abc import Iterator
 from contextlib import ExitStack
 from ipaddress import ip_address
@@ -10,6 +11,7 @@ import pytest
 from core.model import NetworkSettings, Subnet
 from tests.support.system.namespaces import Hosts, Namespace, run
 from worker.network.host_subnets import diverted, host_routes, host_subnets, overlapping_subnet
+from worker.network.plan import bridge_name
 from worker.network.state import KnownNetwork
 
 pytestmark = pytest.mark.lab
@@ -52,6 +54,23 @@ def test_host_needs_its_addresses_links_and_gateways(host: Namespace, command: s
     assert host.call(host_subnets) == (*needed, LINK)
     assert host.call(overlapping_subnet, "10.0.0.0/24") == needed[0]
     assert host.call(host_routes) == ()
+
+
+@pytest.mark.parametrize(("read", "expected"), [(host_subnets, (LINK,)), (host_routes, ())])
+def test_own_bridge_that_is_created_meanwhile_is_not_reported(host: Namespace, monkeypatch, read, expected) -> None:
+    """The node would register again, twice."""
+    list_interfaces, numbers = socket.if_nameindex, iter(range(9))
+
+    def list_and_add_bridge() -> list[tuple[int, str]]:
+        found, number = list_interfaces(), next(numbers)
+        name = bridge_name(f"{number}" * 25)
+        run("ip", "link", "add", name, "up", "type", "bridge")
+        run("ip", "address", "add", f"10.0.{number}.1/24", "dev", name)
+        return found
+
+    with monkeypatch.context() as patch:
+        patch.setattr(socket, "if_nameindex", list_and_add_bridge)
+        assert host.call(read) == expected
 
 
 def test_host_needs_its_dns_servers(host: Namespace, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -118,7 +118,10 @@ class NodeNetworks:
 
     @property
     def data_path(self) -> DataPath:
-        return self._own_fault or self._probes.result
+        result = self._probes.result
+        if result.problems and self._encryption.is_recovering:
+            result = DataPath(DataPathState.CHECKING, is_encrypted=result.is_encrypted)
+        return self._own_fault or result
 
     @property
     def far_nodes(self) -> Mapping[str, int]:

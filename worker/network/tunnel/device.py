@@ -14,8 +14,10 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 from core.errors import FailedPrecondition
+from core.linux import listening
 from core.linux.filter_tables import replacement
 from core.linux.nftables import Nftables
+from core.model import Protocol
 from core.model.tunnels import PORT
 from worker.network import rtnetlink
 from worker.network.links import query, run_all, run_batch
@@ -63,6 +65,8 @@ class TunnelDevice:
         """Changes when the device is created or deleted."""
         self.unreachable: tuple[str, ...] = ()
         """The ids of the nodes with which handshakes fail."""
+        self.lost_sessions: set[str] = set()
+        """The ids of the former device's peers with which this one has had no handshake yet."""
         self._plan: TunnelPlan | None = None
         self._is_applied = False
         """Whether the last call of `apply` has succeeded."""
@@ -92,6 +96,8 @@ class TunnelDevice:
             self._inside(lambda: self._change(current, plan))
         self._plan, self._is_applied = plan, True
         known = old.nodes.keys() if old is not None else set()
+        if is_new:
+            self.lost_sessions = {plan.nodes[key] for key in plan.nodes.keys() & known}
         self._waiting = {key: since for key, since in self._waiting.items() if key in plan.nodes}
         self._waiting |= dict.fromkeys(plan.nodes.keys() - known, time.monotonic())
         self._find_unreachable(plan)
@@ -124,6 +130,7 @@ class TunnelDevice:
     def remove(self) -> None:
         """Delete the device, the VXLAN devices on it, and the namespace."""
         self.underlay, self.unreachable, self._plan, self._is_applied, self._waiting = None, (), None, False, {}
+        self.lost_sessions = set()
         self._delete()
 
     def _inside[T](self, function: Callable[[], T]) -> T:
@@ -142,10 +149,8 @@ class TunnelDevice:
         self._delete()
         self.generation += 1
         if not _wait_for_port(is_open=False):
-            raise FailedPrecondition(
-                f"another program uses the UDP port {PORT}, which encrypted networks need: stop that program "
-                "(`ss -lunp` shows its name)"
-            )
+            owner = listening.process_on(Protocol.UDP, PORT) or "another program"
+            raise FailedPrecondition(f"{owner} uses the UDP port {PORT}, which encrypted networks need: free that port")
         run_all([f"netns add {self.namespace}"])
         self._wireguard.create(self.name, plan.mtu)
         run_all([f"link set {self.name} netns {self.namespace}"])
@@ -217,6 +222,7 @@ class TunnelDevice:
         new = {key for key, since in self._waiting.items() if now < since + HANDSHAKE_DELAY}
         lacking = set(waiting_for_handshake(states, self._states, self._waiting, now))
         self._waiting = {key: self._waiting.get(key, now) for key in lacking | new}
+        self.lost_sessions &= {plan.nodes[key] for key in self._waiting}
         removed = peers_to_reset(states, self._states, now) - new
         if removed:
             self._wireguard.set(self.name, plan.key.private, dict.fromkeys(removed))

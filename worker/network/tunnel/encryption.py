@@ -1,5 +1,6 @@
 """Connects the node's keys, its networks and the tunnel's device."""
 
+import math
 import threading
 import time
 from pathlib import Path
@@ -8,7 +9,7 @@ from core.errors import FailedPrecondition
 from core.model.tunnels import USERSPACE, WIREGUARD, TunnelReport
 from worker.network.plan import DEFAULT_LINK, NodeLink
 from worker.network.state import Networks
-from worker.network.tunnel.device import TunnelDevice
+from worker.network.tunnel.device import CHECK_PERIOD, TunnelDevice
 from worker.network.tunnel.keys import Keys
 from worker.network.tunnel.plan import nodes_to_check, own_tunnel, tunnel_plan
 from worker.network.tunnel.wireguard import KernelWireGuard, UserspaceWireGuard, find_support
@@ -31,6 +32,9 @@ class Encryption:
         self._to_check: frozenset[str] = frozenset()
         self._error = ""
         """Why the last call of `apply` could not set up the device."""
+        self._behind_nat: set[str] = set()
+        self._new_key_until = 0.0
+        """The monotonic time until which a new key may still repair the handshakes."""
 
     def _choose_device(self) -> None:
         support = find_support(self._prefers_userspace)
@@ -46,6 +50,11 @@ class Encryption:
         return (WIREGUARD, USERSPACE) if self._is_userspace else (WIREGUARD,)
 
     @property
+    def is_recovering(self) -> bool:
+        """Whether failed handshakes may be this node's own fault, which a new key repairs. They blame no port then."""
+        return bool(self.device.lost_sessions) or time.monotonic() < self._new_key_until
+
+    @property
     def report(self) -> TunnelReport | None:
         key = self.keys.current
         if key is None:
@@ -53,7 +62,7 @@ class Encryption:
         return TunnelReport(
             key.public,
             self.keys.next_public,
-            self.device.unreachable,
+            () if self.is_recovering else self.device.unreachable,
             unconnected=tuple(sorted(self._to_check - self.device.connected)),
             error=self._error,
             has_handshake=self.device.has_handshake,
@@ -79,6 +88,9 @@ class Encryption:
             own = own_tunnel(networks, self._node_id)
             if own.may_switch and own.next_key and own.next_key == self.keys.next_public:
                 self.keys.switch()
+                self._new_key_until = min(self._new_key_until, time.monotonic() + 2 * CHECK_PERIOD)
+            peers = (peer for network in networks.values() for peer in network.peers.values())
+            self._behind_nat = {peer.node_id for peer in peers if peer.is_behind_nat}
             key = self.keys.current or self.keys.create_key()
             self._may_exist = True
             try:
@@ -104,3 +116,13 @@ class Encryption:
         with self._lock:
             self.device.check_handshakes()
             self.keys.follow_clock(time.time())
+            if failed := self.device.lost_sessions.intersection(self.device.unreachable):
+                self.device.lost_sessions = set()
+                if failed - self._behind_nat:  # only those nodes themselves can begin a handshake
+                    self._try_new_key()
+
+    def _try_new_key(self) -> None:
+        """Begin a rotation. Peers ignore the present key if it has had a handshake while the clock was ahead."""
+        if not self.keys.next_public:
+            self.keys.create_key()
+        self._new_key_until = math.inf

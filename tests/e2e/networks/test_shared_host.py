@@ -115,6 +115,9 @@ def test_servers_of_a_host_keep_their_ports_until_they_are_handed_over() -> None
         wait_for_status(cluster, "port 2022 cannot be served: it is kept for the SSH server")
         wait_for_status(cluster, "port 8200 cannot be served: it is kept for busybox")
         assert fetch(w1.address, 8200).strip() == "host"
+        volume = ("--constraint=node.hostname==w1", "--mount=source=data,target=/data")
+        cluster.pyswarm("m1", "service", "create", "--name=db", *volume, *IDLE)
+        cluster.pyswarm("m1", "exec", "db", "sh", "-c", "echo kept >/data/file; sync")
 
         cluster.pyswarm("m1", "service", "update", "--detach", "--publish-rm", "80", "git")
         refusal = cluster.pyswarm("m1", "service", "update", "--detach", "--publish-add", "2022:80", "git", check=False)
@@ -145,6 +148,8 @@ def test_servers_of_a_host_keep_their_ports_until_they_are_handed_over() -> None
         wait_for("the task has the port", lambda: fetch(w1.address, 8200).strip() not in ("", "host"))
         wait_for("`status` drops the port", lambda: "8200 cannot" not in status(cluster))
         assert "port 2022 cannot be served" in status(cluster)
+        cluster.wait_running("db", 1)
+        assert cluster.pyswarm("m1", "exec", "db", "cat", "/data/file").strip() == "kept"
 
 
 def test_foreign_vxlan_device_is_named_and_avoided() -> None:

@@ -130,7 +130,9 @@ async def audit_trail(folder: Path, damage: Damage) -> list[str]:
         return as_json(dict.fromkeys(["Time", *audit_files.KEYS], name)) + b"\n"
 
     (folder / "changes.jsonl").write_bytes(b"".join(records(damage, line)))
-    return [entry["Object"] for entry in await audit_files.read(folder, AuditRequest(tail=9))]
+    excerpt = await audit_files.read(folder, AuditRequest(tail=9))
+    assert excerpt.damaged == 1
+    return [entry["Object"] for entry in excerpt.entries]
 
 
 @reader

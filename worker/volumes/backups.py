@@ -186,7 +186,10 @@ class Backups:
         repository = self._repository(job)
         async with self._limits_of(job).reads:
             await self._open(job)
-            snapshots = await repository.snapshots()
+            listing = await repository.listing()
+            snapshots = listing.snapshots
+            if listing.damaged and job.snapshot == LATEST:
+                raise VolumeError(f"{listing.doubt}: choose another with --from, which `pyswarm volume backups` lists")
             chosen = choose_snapshot(snapshots, job, time.time_ns())
             # The managers know only of complete backups, except after a recovery.
             may_be_partial = job.snapshot == LATEST and (chosen.at > job.data_at or job.without_lock)

@@ -11,10 +11,10 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
+from typing import NamedTuple
 
 from core.errors import InvalidArgument
 from core.linux.filesystems import is_on_network
-from core.logs import logger
 from core.memory_files import file_in_memory
 from core.model import BackupSnapshot
 from core.settings import backup_credentials
@@ -49,13 +49,24 @@ _KEPT_ERRORS = 10_000
 _MOST_DELETIONS = 10_000
 """So many ids fit into a command line. The next backup deletes the other snapshots."""
 
-log = logger("worker.volumes")
-
 
 class ResticError(VolumeError):
     def __init__(self, message: str, fault: Fault | None) -> None:
         super().__init__(message)
         self.fault = fault
+
+
+class Listing(NamedTuple):
+    snapshots: list[BackupSnapshot]
+    """Those that can be read, oldest first."""
+    damaged: Sequence[str] = ()
+    """The ids of the others. Their times are unknown."""
+
+    @property
+    def doubt(self) -> str:
+        """Why the newest snapshot is not known; empty if it is."""
+        ids = ", ".join(self.damaged)
+        return ids and f"the newest backup may be among the snapshots that cannot be read ({ids})"
 
 
 @dataclass(slots=True)
@@ -180,14 +191,17 @@ class Repository:
 
     async def snapshots(self) -> list[BackupSnapshot]:
         """Return all snapshots that can be read, oldest first."""
+        return (await self.listing()).snapshots
+
+    async def listing(self) -> Listing:
         run = _Run(("snapshots", "--json", "--no-lock"))
         await self._run("cannot list the snapshots", run)
-        if run.errors:  # restic skips a damaged snapshot, and succeeds
-            log.warning("the list of snapshots may be incomplete", error=str(self._error("restic warns", run)))
         try:
-            return output.snapshots_of(json.loads(run.last_line) or ())
+            snapshots = output.snapshots_of(json.loads(run.last_line) or ())
         except ValueError, KeyError, TypeError:
             raise VolumeError("cannot list the snapshots: restic's output is damaged; run `restic check`") from None
+        # restic skips a damaged snapshot with a warning, and succeeds.
+        return Listing(snapshots, output.skipped_snapshots(run.errors, snapshots))
 
     async def restore(self, snapshot: str, folder: Path, *flags: str) -> None:
         """Write the snapshot's files into `folder`."""

@@ -29,6 +29,8 @@ _NOISE = re.compile(
 )
 _PROGRESS = re.compile(r"\[[0-9:]+\] .*?files ([0-9]+(\.[0-9]+)? ([KMGT]i)?B), total ")
 _SAVED = re.compile(r"snapshot ([0-9a-f]{8})[0-9a-f]* saved")
+_NAMED_SNAPSHOT = re.compile(r"snapshot[ /]([0-9a-f]{8})")
+_NOT_FOUND = r"(no such file|(does not|doesn't) exist|not ?found|: 404\b)"
 _PATH = re.compile(r"\S*/[^\s>]*(?=\s|$)")
 _RETRY = re.compile(r"^.* returned error, retrying after \S+ ")
 _SECRET_NAME = re.compile(r"PASS|KEY|SECRET|TOKEN|SAS|PROXY", re.IGNORECASE)
@@ -53,10 +55,7 @@ class Fault(Enum):
     DENIED = r"Access Denied|signature we calculated|access key ID|Unauthorized|Forbidden|permission denied"
     UNREACHABLE = r"connection (refused|reset|lost)|no such host|no route to host|unreachable|timeout|timed out|resolve"
     # Only an explicit response counts: restic 0.14 would overwrite the keys of a repository that it cannot read.
-    MISSING = (
-        r"(unable to open config file|Stat\(<config).*"
-        r"(no such file|(does not|doesn't) exist|not ?found|: 404\b)"
-    )
+    MISSING = r"(unable to open config file|Stat\(<config).*" + _NOT_FOUND
 
 
 _ADVICE = {
@@ -115,6 +114,13 @@ def explained(what: str, lines: Sequence[str], url: str, credentials: Mapping[st
 def snapshots_of(listed: Iterable[Mapping[str, Any]]) -> list[BackupSnapshot]:
     """Return the snapshots in the output of `restic snapshots --json`, oldest first."""
     return sorted(map(_snapshot, listed), key=lambda snapshot: snapshot.at)
+
+
+def skipped_snapshots(lines: Iterable[str], listed: Iterable[BackupSnapshot]) -> list[str]:
+    """Return the ids that the warnings of `restic snapshots` name and its list lacks, except deleted ones."""
+    last_warnings = {found[1]: line for line in lines if (found := _NAMED_SNAPSHOT.search(line))}
+    existing = {key for key, line in last_warnings.items() if not re.search(_NOT_FOUND, line, re.IGNORECASE)}
+    return sorted(existing - {snapshot.id for snapshot in listed})
 
 
 def _snapshot(entry: Mapping[str, Any]) -> BackupSnapshot:

@@ -154,7 +154,7 @@ def _described(plan: api.RecoveryPlan, with_volumes: bool, now: float) -> Iterat
     rows = [("VOLUME", "FORMER NODE", "RESTORED FROM")]
     for volume in plan["Volumes"]:
         source = volume["Error"] or "NOTHING: it has no backup, so it waits for its node"
-        if "At" in volume:
+        if "At" in volume and not volume["Error"]:
             source = f"the backup of {dated(volume['At'])}, {format_size(volume['Size'])}"
         rows.append((volume["Name"], volume["Hostname"], source if with_volumes else "nothing: it waits for its node"))
     rows += ((name, "-", "NOTHING: it has no home or backup, so it starts empty") for name in plan["UnboundVolumes"])

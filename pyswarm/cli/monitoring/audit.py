@@ -5,7 +5,7 @@ from typing import cast
 
 import click
 
-from pyswarm.cli.output.printing import Listing, print_listing, print_text
+from pyswarm.cli.output.printing import Listing, print_listing, print_text, print_warnings
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import parse_moment
@@ -43,4 +43,8 @@ def audit(client: Client, since: str, until: str, user: str, stack: str, name: s
         print_text("There may be older lines: to see them, raise --tail.", err=True)
     elif trail["More"]:
         print_text(f"There are older lines: to see them, add `--until {trail['Entries'][0]['Time']}`.", err=True)
+    print_warnings(
+        f"damaged lines of the manager {node} are left out ({count} in all): its daemon's log names them"
+        for node, count in trail["Damaged"].items()
+    )
     fail_if([f"the lines of the manager {node} are missing: {reason}" for node, reason in trail["Unreachable"].items()])

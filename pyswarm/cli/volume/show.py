@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 import click
 
 from core.units import format_size
-from pyswarm.cli.output.printing import Listing, print_listing, print_text
+from pyswarm.cli.output.printing import Listing, print_listing, print_text, print_warnings
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import filter_option, filters_of, format_option, quiet_option
@@ -98,6 +98,8 @@ def list_backups(client: Client, name: str, target: str, template: str, quiet: b
             raise click.ClickException(f"{error.message}. This manager finds no backups of it on {searched}") from None
         return
     _print_snapshots(volume["Snapshots"], template, quiet)
+    if "Backup" in volume and (lost := ", ".join(volume["Backup"].get("Vanished", ()))):
+        print_warnings([f"these snapshots are damaged, or have vanished from {volume['Backup']['Target']}: {lost}"])
     if quiet:
         return
     if not volume["Snapshots"]:
@@ -130,7 +132,8 @@ def _list_stored_backups(client: Client, name: str, targets: Sequence[str], temp
         if not snapshots:
             continue
         has_found = True
-        _print_snapshots(snapshots, template, quiet)
+        _print_snapshots((item for item in snapshots if "At" in item), template, quiet)
+        print_warnings(f"snapshot {item['ID']} on {target} is damaged" for item in snapshots if "At" not in item)
         if not quiet:
             print_text(f"To restore one: pyswarm volume restore {name} --target {target} --from SNAPSHOT", err=True)
     if errors:

@@ -222,4 +222,8 @@ class AuditEntry(TypedDict):
     Fields: list[str]
 
 
-AuditTrail = TypedDict("AuditTrail", {"Entries": list[AuditEntry], "Unreachable": dict[str, str], "More": bool})
+class AuditTrail(TypedDict):
+    Entries: list[AuditEntry]
+    Unreachable: dict[str, str]
+    Damaged: dict[str, int]
+    More: bool

@@ -11,7 +11,7 @@ from contextlib import ExitStack, closing, suppress
 from heapq import nlargest
 from itertools import islice
 from pathlib import Path
-from typing import BinaryIO
+from typing import BinaryIO, NamedTuple
 
 from core.files import make_private_folder, write_all
 from core.logs import logger
@@ -31,6 +31,13 @@ _ENTRY_START = b'{"Time":'
 log = logger("audit")
 
 
+class Excerpt(NamedTuple):
+    entries: list[api.AuditEntry]
+    """The oldest first."""
+    damaged: int = 0
+    """The number of damaged lines that the search has passed. Each may have matched."""
+
+
 def append(folder: Path, entry: api.AuditEntry) -> None:
     """Add the entry to its series. Raises OSError."""
     paths, line = _series(folder, entry["Result"] == "ok"), as_json(entry) + b"\n"
@@ -46,19 +53,21 @@ def append(folder: Path, entry: api.AuditEntry) -> None:
         write_all(file, b"\n" + line if is_torn else line)
 
 
-async def read(folder: Path, wanted: AuditRequest) -> list[api.AuditEntry]:
-    """Return the last entries that match, the oldest first. Raises OSError."""
+async def read(folder: Path, wanted: AuditRequest) -> Excerpt:
+    """Return the last entries that match. Raises OSError."""
+    damaged: list[int] = []
     with ExitStack() as stack:
         # No rotation can happen before all files are open.
         both = [_series(folder, is_ok) for is_ok in (True, False)]
         files = [[stack.enter_context(path.open("rb")) for path in paths if path.exists()] for paths in both]
-        found = (entry for series in files for entry in islice(_matches(series, wanted), wanted.tail))
-        return await asyncio.to_thread(last, found, wanted.tail)
+        found = (entry for series in files for entry in islice(_matches(series, wanted, damaged), wanted.tail))
+        entries = await asyncio.to_thread(last, found, wanted.tail)
+    return Excerpt(entries, len(damaged))
 
 
 async def serve_audit(folder: Path, wanted: AuditRequest, stream: Stream) -> None:
-    """Send the entries to another manager, as a JSON list."""
-    await stream.send_data(as_json(await read(folder, wanted)))
+    """Send the excerpt to another manager, as a JSON list."""
+    await stream.send_data(as_json(list(await read(folder, wanted))))
 
 
 def last(entries: Iterable[api.AuditEntry], count: int) -> list[api.AuditEntry]:
@@ -72,9 +81,9 @@ def _series(folder: Path, is_ok: bool) -> list[Path]:
     return [folder / (f"{name}.{number}" if number else name) for number in range(FILES)]
 
 
-def _matches(files: Iterable[BinaryIO], wanted: AuditRequest) -> Iterator[api.AuditEntry]:
+def _matches(files: Iterable[BinaryIO], wanted: AuditRequest, damaged: list[int]) -> Iterator[api.AuditEntry]:
     """Yield the entries that match, the newest first."""
-    for entry in (entry for file in files for entry in _entries(file)):
+    for entry in (entry for file in files for entry in _entries(file, damaged)):
         if (
             wanted.since <= entry["Time"] <= (wanted.until or entry["Time"])
             and wanted.user in ("", entry["User"])
@@ -84,13 +93,14 @@ def _matches(files: Iterable[BinaryIO], wanted: AuditRequest) -> Iterator[api.Au
             yield entry
 
 
-def _entries(file: BinaryIO) -> Iterator[api.AuditEntry]:
-    """Yield the file's entries, the newest first. Log and skip damaged ones."""
+def _entries(file: BinaryIO, damaged: list[int]) -> Iterator[api.AuditEntry]:
+    """Yield the file's entries, the newest first. Add the numbers of damaged lines to `damaged`."""
     for number, line in reversed(list(enumerate(file, 1))):
         start = max(0, line.rfind(_ENTRY_START))  # a damaged entry before this one may have lost its line end
         entry = _parsed(line[start:])
         if start or entry is None:
             log.warning("skipping a damaged entry of the audit trail", path=file.name, line=number)
+            damaged.append(number)
         if entry is not None:
             yield entry
 

@@ -113,19 +113,21 @@ async def _open(state: StateDir, request: RecoveryRequest) -> Repository:
 
 
 async def _read_plan(state: StateDir, request: RecoveryRequest, repository: Repository) -> RecoveryPlan:
-    found = await repository.snapshots()
+    listing = await repository.listing()
+    found = listing.snapshots
+    if listing.damaged and not request.snapshot:
+        raise VolumeError(f"{listing.doubt}. Choose another with --snapshot:{_choices(found)}")
     if not request.snapshot:
         found = list(without_future(found, WallClock().now()))
     chosen = [item for item in found if item.id.startswith(request.snapshot.lower()[:8])]
     is_clear = len(chosen) == 1 if request.snapshot else are_of_one_cluster(found)
     if not is_clear:
-        listed = (f"\n  {item.id}  {time_of(item.at)}  {_cluster_of(item)}" for item in _newest_of_each(found))
         problem = (
             f"no single snapshot {request.snapshot} (a running cluster deletes old ones)"
             if request.snapshot or not found
             else "backups of several clusters"
         )
-        raise VolumeError(f"the target has {problem}. Choose one with --snapshot:{''.join(listed)}")
+        raise VolumeError(f"the target has {problem}. Choose one with --snapshot:{_choices(found)}")
     contents = await snapshots.read(repository, chosen[-1].id, state.cluster_backup, with_blobs=False)
     assert contents.store.cluster is not None
     root, limit = contents.store.cluster.root_ca.cert, asyncio.Semaphore(_READS_AT_ONCE)
@@ -140,6 +142,10 @@ async def _read_plan(state: StateDir, request: RecoveryRequest, repository: Repo
     complete = without_partial_backups({item.volume.spec.name: item.snapshots for item in backups})
     backups = [VolumeBackup(item.volume, complete[item.volume.spec.name], item.error) for item in backups]
     return RecoveryPlan(chosen[-1], contents.store, backups, answering)
+
+
+def _choices(found: list[BackupSnapshot]) -> str:
+    return "".join(f"\n  {item.id}  {time_of(item.at)}  {_cluster_of(item)}" for item in _newest_of_each(found))
 
 
 def _cluster_of(snapshot: BackupSnapshot) -> str:
@@ -168,11 +174,11 @@ async def _backups_of(state: StateDir, request: RecoveryRequest, view: View, vol
     try:
         repository = Repository(url, credentials, state.restic_cache)
         await repository.open()
-        found = await repository.snapshots()
-        own_snapshots = [item for item in found if volume.owns(item)]
-        if found and not own_snapshots:
+        listing = await repository.listing()
+        own_snapshots = [item for item in listing.snapshots if volume.owns(item)]
+        if listing.snapshots and not own_snapshots:
             return VolumeBackup(volume, error="its repository only has backups of other volumes with this name")
-        return VolumeBackup(volume, own_snapshots)
+        return VolumeBackup(volume, own_snapshots, listing.doubt)
     except VolumeError as error:
         is_new = isinstance(error, ResticError) and error.fault is Fault.MISSING and not volume.snapshots
         return VolumeBackup(volume, error="" if is_new else str(error))

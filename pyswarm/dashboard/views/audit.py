@@ -30,6 +30,9 @@ def audit_page(context: Context) -> View:
         {"kind": "text", "tone": "bad", "text": f"The lines of the manager {node} are missing: {reason}"}
         for node, reason in trail["Unreachable"].items()
     ]
+    for node, count in trail["Damaged"].items():
+        text = f"Damaged lines of the manager {node} are left out ({count} in all)."
+        gaps.append({"kind": "text", "tone": "bad", "text": text})
     return access_page(context, [*_filters(page), *gaps, _table(page, trail["Entries"][::-1])])
 
 

@@ -154,6 +154,7 @@ async def test_vanished_snapshots_fail_backups_and_status_until_the_loss_is_acce
 
     failed = await back_up()
     assert (failed.exit, "earlier ones have vanished from nas (10 in all)" in failed.stderr) == (1, True)
+    assert "are damaged, or have vanished from nas: " in (await pyswarm("volume", "backups", "data")).stderr
     status = await pyswarm.run("status")
     assert (status.exit != 0, "pyswarm volume target accept-loss nas" in status.stdout) == (True, True)
     assert (await pyswarm.run("volume", "target", "accept-loss", "other")).exit == 1

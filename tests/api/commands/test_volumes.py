@@ -22,7 +22,7 @@ from tests.support.commands.pyswarm_cli import PyswarmCli
 from tests.support.memory.memory_cluster import START, MemoryCluster, make_native
 from tests.support.memory.volume_agents import MIB, VolumeAgents
 from tests.support.memory.volume_cluster import mount, using
-from tests.support.servers.repositories import CREDENTIALS, new_repository
+from tests.support.servers.repositories import CREDENTIALS, damage_snapshot, new_repository
 from tests.support.waiting import eventually
 from worker.volumes.restic import Repository
 
@@ -618,6 +618,11 @@ async def test_backups_of_a_removed_volume_are_read_from_the_targets(pyswarm, no
     assert typo.exit == 1
     assert "volume typo not found. This manager finds no backups of it on empty, nas" in typo.stderr
     assert "not a valid volume name" in (await pyswarm.run("volume", "backups", "--target", "nas", "_cluster")).stderr
+
+    damaged = await repository.back_up(tmp_path / "data", "removed-1", START + 1000, MIB)
+    damage_snapshot(tmp_path / "nas/gone", damaged)
+    listed = await pyswarm("volume", "backups", "-q", "gone")
+    assert (listed.lines, f"snapshot {damaged} on nas is damaged" in listed.stderr) == ([snapshot], True)
 
     await pyswarm("secret", "create", "other", "-", stdin="RESTIC_PASSWORD=wrong")
     new_repository(tmp_path / "locked/gone")

@@ -218,7 +218,8 @@ async def test_flood_of_refusals_leaves_the_changes(node, gateway, session, monk
         assert await send(viewer, f"DELETE /nodes/node-{number}") == 403
     sizes = [path.stat().st_size for path in node.audit_folder.iterdir()]
     assert (len(sizes), max(sizes) <= 1000) == (1 + audit_files.FILES, True)
-    first, *refused = [entry["Object"] for entry in await audit_files.read(node.audit_folder, AuditRequest(tail=99))]
+    excerpt = await audit_files.read(node.audit_folder, AuditRequest(tail=99))
+    first, *refused = [entry["Object"] for entry in excerpt.entries]
     assert (first, refused) == ("web", [f"node-{number}" for number in range(30 - len(refused), 30)])
     assert 9 < len(refused) < 30
 
@@ -232,7 +233,9 @@ async def test_torn_line_and_unwritable_folder_lose_nothing_else(node, gateway, 
     node.audit_folder.mkdir()
     (node.audit_folder / "changes.jsonl").write_bytes(b'[]\n\xff\n{"Time":"20')
     assert await send(session, "POST /services/create", {**WEB, "Name": "second"}) == 201
-    assert (await pyswarm("audit", "--format", "{{.Object}}")).stdout == "second\n"
+    shown = await pyswarm("audit", "--format", "{{.Object}}")
+    assert shown.stdout == "second\n"
+    assert "are left out (3 in all)" in shown.stderr
 
 
 async def test_command_merges_and_filters_the_managers_and_names_the_missing(
@@ -255,6 +258,7 @@ async def test_command_merges_and_filters_the_managers_and_names_the_missing(
         assert result.exit == 1
         assert result.stderr.endswith("the lines of the manager m3 are missing: the node is down\n")
         assert ("older lines" in result.stderr) == ("--tail" in flags)
+        assert "damaged lines of the manager m2 are left out (1 in all)" in result.stderr
         return result.stdout.split()
 
     streams, listener = (
@@ -268,6 +272,7 @@ async def test_command_merges_and_filters_the_managers_and_names_the_missing(
     for folder, client, name in ((own, session, "shop_a"), (tmp_path / "m2", ana, "shop_b"), (own, ana, "shopping_c")):
         node.audit_folder = folder
         assert await send(client, "POST /configs/create", {"Name": name, "Data": "eA=="}) == 201
+    (tmp_path / "m2/failures.jsonl").write_bytes(bytes(20))
     await listener.start()
     try:
         assert await objects() == ["shop_a", "shop_b", "shopping_c"]

@@ -38,6 +38,13 @@ def new_repository(folder: Path, *, for_workers: bool = True) -> str:
     return str(folder)
 
 
+def damage_snapshot(folder: Path, snapshot: str) -> None:
+    """Overwrite the beginning of the snapshot's file. A restic that has it in its cache does not notice."""
+    (file,) = (folder / "snapshots").glob(f"{snapshot}*")
+    file.chmod(0o600)
+    file.write_bytes(bytes(8) + file.read_bytes()[8:])
+
+
 def start_restic(folder: Path, *arguments: str | Path, **options) -> subprocess.Popen[bytes]:
     """Start restic as a user would. `options` are those of Popen."""
     command = ["restic", "--repo", folder, "--no-cache", "--quiet", *arguments]

@@ -24,7 +24,8 @@ _TIMEOUT = 30.0
 async def show_trail(request: web.Request) -> web.Response:
     """Return the last `tail` (default 1000) `Entries` that match `since`, `until`, `user`, `stack` and `object`.
 
-    `More` says that older ones match too. `Unreachable` maps the managers whose entries are missing to the reasons.
+    `More` says that older ones match too. `Unreachable` maps the managers whose entries are missing to the reasons,
+    and `Damaged` maps managers to the number of their lines that cannot be read.
     Deployers get [a part](audit.md#for-deployers).
     """
     return json_response(await read_trail(node_of(request), *wanted_by(request)))
@@ -33,20 +34,27 @@ async def show_trail(request: web.Request) -> web.Response:
 async def read_trail(node: NodeApi, wanted: AuditRequest, tail: int) -> api.AuditTrail:
     streams, view, unreachable = node.streams(), node.view(), dict[str, str]()  # without a quorum too
     assert view is not None, "only managers have streams"
+    damaged: dict[str, int] = {}
+
+    async def excerpt_of(node_id: str) -> audit_files.Excerpt:
+        if node_id == node.status().node_id:
+            return await audit_files.read(node.audit_folder, wanted)
+        async with asyncio.timeout(_TIMEOUT), streams.open(node_id, StreamRequest(audit=wanted)) as stream:
+            return audit_files.Excerpt(*json.loads(b"".join([data async for data in stream.data()])))
 
     async def entries_of(node_id: str) -> list[api.AuditEntry]:
         try:
-            if node_id == node.status().node_id:
-                return await audit_files.read(node.audit_folder, wanted)
-            async with asyncio.timeout(_TIMEOUT), streams.open(node_id, StreamRequest(audit=wanted)) as stream:
-                return list(json.loads(b"".join([data async for data in stream.data()])))
+            excerpt = await excerpt_of(node_id)
         except (PyswarmError, OSError) as error:
             unreachable[hostname(view, node_id)] = str(error) or f"it has not responded within {_TIMEOUT:g} s"
             return []
+        if excerpt.damaged:
+            damaged[hostname(view, node_id)] = excerpt.damaged
+        return excerpt.entries
 
     parts = await asyncio.gather(*(entries_of(item.id) for item in view.nodes() if item.role is Role.MANAGER))
     entries = audit_files.last((entry for part in parts for entry in part), tail)
-    return api.AuditTrail(Entries=entries, Unreachable=unreachable, More=sum(map(len, parts)) > tail)
+    return api.AuditTrail(Entries=entries, Unreachable=unreachable, Damaged=damaged, More=sum(map(len, parts)) > tail)
 
 
 def wanted_by(request: web.Request) -> tuple[AuditRequest, int]:

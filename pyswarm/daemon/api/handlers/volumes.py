@@ -56,7 +56,7 @@ async def stored_backups(request: web.Request) -> web.Response:
     """Return all snapshots that the backup target `target` has of volumes with this name, oldest first.
 
     The default is the volume's target. With `target`, the volume need not exist. The manager reads the repository, so
-    it needs restic.
+    it needs restic. A snapshot without `At` is damaged.
     """
     name = request.match_info["ref"]
     view, _ = await control(request).read_state()

@@ -6,18 +6,20 @@ import random
 import socket
 from pathlib import Path
 from subprocess import PIPE
+from unittest.mock import AsyncMock
 
 import psutil
 import pytest
-from structlog.testing import capture_logs
 
 from core.clock import SECOND
 from core.event_loop import EventLoop
-from core.model import BackupSnapshot
+from core.model import BackupSnapshot, VolumeJob
+from core.model.volumes import LATEST
 from core.settings.retention import Retention
-from tests.support.servers.repositories import CREDENTIALS, PASSWORD, new_repository, start_restic
+from tests.support.servers.repositories import CREDENTIALS, PASSWORD, damage_snapshot, new_repository, start_restic
 from tests.support.waiting import eventually
 from worker.volumes import expiry, restic, restic_output
+from worker.volumes.backups import Backups
 from worker.volumes.interfaces import VolumeError
 from worker.volumes.restic import Repository
 from worker.volumes.restic_output import Fault
@@ -109,13 +111,40 @@ async def test_check_finds_damaged_data_and_writes_nothing(repository, tmp_path)
 @pytest.mark.programs("restic")
 async def test_damaged_snapshot_is_reported_and_hides_no_other(repository, tmp_path):
     first, second, third = [await back_up(repository, tmp_path, at=AT + number * SECOND) for number in range(3)]
-    (file,) = (tmp_path / "repository/snapshots").glob(f"{second}*")
-    file.chmod(0o600)
-    file.write_bytes(bytes(8) + file.read_bytes()[8:])
+    damage_snapshot(tmp_path / "repository", second)
     elsewhere = Repository(str(tmp_path / "repository"), CREDENTIALS, tmp_path / "empty-cache")
-    with capture_logs() as logs:
-        assert [snapshot.id for snapshot in await elsewhere.snapshots()] == [first, third]
-    assert second in logs[0]["error"]
+    snapshots, damaged = await elsewhere.listing()
+    assert ([snapshot.id for snapshot in snapshots], damaged) == ([first, third], [second])
+
+
+def test_snapshot_that_is_read_at_a_retry_or_deleted_meanwhile_is_not_damaged():
+    lines = [
+        "subprocess ssh: Welcome",
+        "Load(<snapshot/aaaaaaaa11>, 0, 0) returned error, retrying after 1s: connection reset",
+        "could not load snapshot bbbbbbbb: open /nas/snapshots/bbbbbbbb11: no such file or directory",
+        'Ignoring "cccccccc11": failed to load snapshot cccccccc: LoadRaw(<snapshot/cccccccc11>): invalid data',
+    ]
+    assert restic_output.skipped_snapshots(lines, [BackupSnapshot("aaaaaaaa")]) == ["cccccccc"]
+
+
+@pytest.mark.programs("restic")
+async def test_restore_of_the_latest_takes_no_older_snapshot_for_a_damaged_one(repository, tmp_path):
+    old = await back_up(repository, tmp_path, "old")
+    new = await back_up(repository, tmp_path, "new", at=AT + SECOND)
+    damage_snapshot(tmp_path / "repository", new)
+    storage = AsyncMock()
+    storage.complete_folder.return_value = None
+    storage.work_folder.return_value = tmp_path / "incoming"
+    (tmp_path / "incoming").mkdir()
+
+    async def restore(snapshot: str) -> None:
+        job = VolumeJob(repository=str(tmp_path / "repository"), credentials=CREDENTIALS, snapshot=snapshot)
+        await Backups(storage, None, None, None, tmp_path / "empty-cache").restore(job, lambda status: None)
+
+    with pytest.raises(VolumeError, match=rf"cannot be read \({new}\): choose another with --from"):
+        await restore(LATEST)
+    await restore(old)
+    assert (tmp_path / "incoming/data/file").read_text() == "old"
 
 
 @pytest.mark.programs("restic")

@@ -5,6 +5,7 @@ from unittest.mock import AsyncMock
 from core.model import BackupSnapshot, VolumeJob
 from worker.volumes import backups
 from worker.volumes.interfaces import VolumeError
+from worker.volumes.restic import Listing
 
 SNAPSHOTS = {
     "/nas/data": [BackupSnapshot("aaaa", 1, partners=("wal", "broken"))],
@@ -26,6 +27,9 @@ class FakeRepository:
 
     async def snapshots(self):
         return SNAPSHOTS[self._url]
+
+    async def listing(self):
+        return Listing(SNAPSHOTS[self._url])
 
     async def restore(self, snapshot, folder):
         (folder / "data").mkdir(parents=True)

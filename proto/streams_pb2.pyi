@@ -153,6 +153,7 @@ class StreamRequest(_message.Message):
     USAGE_HISTORY_FIELD_NUMBER: _builtins.int
     IMAGE_PROGRESS_FIELD_NUMBER: _builtins.int
     PROJECT_FILES_FIELD_NUMBER: _builtins.int
+    BUILD_CALL_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def engine_call(self) -> Global___EngineCall: ...
     @_builtins.property
@@ -193,6 +194,10 @@ class StreamRequest(_message.Message):
     def project_files(self) -> Global___ProjectFilesRequest:
         """answered with JSON in `data` frames"""
 
+    @_builtins.property
+    def build_call(self) -> Global___BuildCall:
+        """answered with `data` frames"""
+
     def __init__(
         self,
         *,
@@ -207,12 +212,13 @@ class StreamRequest(_message.Message):
         usage_history: _usage_pb2.UsageHistoryRequest | None = ...,
         image_progress: Global___ImageProgressRequest | None = ...,
         project_files: Global___ProjectFilesRequest | None = ...,
+        build_call: Global___BuildCall | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["audit", b"audit", "engine_call", b"engine_call", "facts", b"facts", "image_progress", b"image_progress", "kind", b"kind", "port_connection", b"port_connection", "project_files", b"project_files", "swarm_containers", b"swarm_containers", "swarm_leave", b"swarm_leave", "usage", b"usage", "usage_history", b"usage_history", "usage_minute", b"usage_minute"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["audit", b"audit", "build_call", b"build_call", "engine_call", b"engine_call", "facts", b"facts", "image_progress", b"image_progress", "kind", b"kind", "port_connection", b"port_connection", "project_files", b"project_files", "swarm_containers", b"swarm_containers", "swarm_leave", b"swarm_leave", "usage", b"usage", "usage_history", b"usage_history", "usage_minute", b"usage_minute"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["audit", b"audit", "engine_call", b"engine_call", "facts", b"facts", "image_progress", b"image_progress", "kind", b"kind", "port_connection", b"port_connection", "project_files", b"project_files", "swarm_containers", b"swarm_containers", "swarm_leave", b"swarm_leave", "usage", b"usage", "usage_history", b"usage_history", "usage_minute", b"usage_minute"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["audit", b"audit", "build_call", b"build_call", "engine_call", b"engine_call", "facts", b"facts", "image_progress", b"image_progress", "kind", b"kind", "port_connection", b"port_connection", "project_files", b"project_files", "swarm_containers", b"swarm_containers", "swarm_leave", b"swarm_leave", "usage", b"usage", "usage_history", b"usage_history", "usage_minute", b"usage_minute"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["engine_call", "port_connection", "usage", "facts", "swarm_leave", "swarm_containers", "audit", "usage_minute", "usage_history", "image_progress", "project_files"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["engine_call", "port_connection", "usage", "facts", "swarm_leave", "swarm_containers", "audit", "usage_minute", "usage_history", "image_progress", "project_files", "build_call"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -401,6 +407,127 @@ class ExecExit(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ExecExit: _TypeAlias = ExecExit  # noqa: Y015
+
+@_typing.final
+class BuildCall(_message.Message):
+    """One step of a team's build in the node's Docker Engine."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TEAM_ID_FIELD_NUMBER: _builtins.int
+    PULL_FIELD_NUMBER: _builtins.int
+    BUILD_FIELD_NUMBER: _builtins.int
+    SAVE_FIELD_NUMBER: _builtins.int
+    team_id: _builtins.str
+    pull: _builtins.str
+    """the name of a base image; the node sends the engine's description of it"""
+    save: _builtins.str
+    """the id of an image that the team has built; the node sends its archive"""
+    @_builtins.property
+    def build(self) -> Global___BuildOptions:
+        """the manager sends the context's archive, and the node the engine's lines of JSON"""
+
+    def __init__(
+        self,
+        *,
+        team_id: _builtins.str = ...,
+        pull: _builtins.str = ...,
+        build: Global___BuildOptions | None = ...,
+        save: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["build", b"build", "pull", b"pull", "save", b"save", "step", b"step"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["build", b"build", "pull", b"pull", "save", b"save", "step", b"step", "team_id", b"team_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType_step: _TypeAlias = _typing.Literal["pull", "build", "save"]  # noqa: Y015
+    _WhichOneofArgType_step: _TypeAlias = _typing.Literal["step", b"step"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_step) -> _WhichOneofReturnType_step | None: ...
+
+Global___BuildCall: _TypeAlias = BuildCall  # noqa: Y015
+
+@_typing.final
+class BuildOptions(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class ArgsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class LabelsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    NAME_FIELD_NUMBER: _builtins.int
+    ARGS_FIELD_NUMBER: _builtins.int
+    LABELS_FIELD_NUMBER: _builtins.int
+    TARGET_FIELD_NUMBER: _builtins.int
+    NO_CACHE_FIELD_NUMBER: _builtins.int
+    NO_NETWORK_FIELD_NUMBER: _builtins.int
+    MEMORY_BYTES_FIELD_NUMBER: _builtins.int
+    NANO_CPUS_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """STACK/SERVICE"""
+    target: _builtins.str
+    no_cache: _builtins.bool
+    no_network: _builtins.bool
+    memory_bytes: _builtins.int
+    """the limits of each step; 0: none"""
+    nano_cpus: _builtins.int
+    @_builtins.property
+    def args(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    @_builtins.property
+    def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        args: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        target: _builtins.str = ...,
+        no_cache: _builtins.bool = ...,
+        no_network: _builtins.bool = ...,
+        memory_bytes: _builtins.int = ...,
+        nano_cpus: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["args", b"args", "labels", b"labels", "memory_bytes", b"memory_bytes", "name", b"name", "nano_cpus", b"nano_cpus", "no_cache", b"no_cache", "no_network", b"no_network", "target", b"target"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BuildOptions: _TypeAlias = BuildOptions  # noqa: Y015
 
 @_typing.final
 class PortConnection(_message.Message):

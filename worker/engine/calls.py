@@ -284,7 +284,7 @@ class Engine:
         self._version = self._container_root = self._log_config = None
         async with self._stream("GET", "/events", {"since": since, "filters": filters}) as response:
             self._has_answered = True
-            yield json_lines(response)
+            yield json_lines(response.content.iter_any())
 
     # Requests
 
@@ -367,7 +367,7 @@ async def _follow(response: aiohttp.ClientResponse, on_bytes: Callable[[int], No
     `on_bytes` gets the number of bytes that have arrived so far.
     """
     layers: dict[str, int] = {}
-    async for progress in json_lines(response):
+    async for progress in json_lines(response.content.iter_any()):
         if "errorDetail" in progress or "error" in progress:
             message = (progress.get("errorDetail") or {}).get("message") or progress.get("error")
             raise EngineError(response.status, message or "the engine gives no reason")

@@ -91,13 +91,13 @@ class EngineClient:
             return _valid((await response.json()).get("MinAPIVersion"))
 
 
-async def json_lines(response: aiohttp.ClientResponse) -> AsyncIterator[dict[str, Any]]:
+async def json_lines(body: AsyncIterator[bytes]) -> AsyncIterator[dict[str, Any]]:
     """Yield the JSON object in each line of the body. Unlike aiohttp's `readline`, accept lines of any length.
 
     A damaged line yields an empty object, which tells the caller that it has missed something.
     """
     rest = b""
-    async for chunk in response.content.iter_any():
+    async for chunk in body:
         *lines, rest = (rest + chunk).split(b"\n")
         for line in lines:
             if line.strip():

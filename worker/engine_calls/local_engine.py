@@ -2,7 +2,7 @@
 
 import asyncio
 import re
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from typing import Any
 
@@ -85,17 +85,17 @@ class LocalEngine:
         """
         async with self.request("GET", path, version) as response:
             with suppress(aiohttp.ClientError):
-                async for line in json_lines(response):
+                async for line in json_lines(response.content.iter_any()):
                     yield line
 
-    async def progress(self, path: str, body: Body = None) -> AsyncGenerator[Any]:
-        """Yield the messages in the response to POST `path`, such as a pull. Raise FailedPrecondition for a refusal."""
-        async with self.request("POST", path, None, body=body) as response:
+    @asynccontextmanager
+    async def output(self, method: str, path: str, body: Body = None) -> AsyncIterator[AsyncIterator[bytes]]:
+        """Send a request, and yield the chunks of the response. Raise FailedPrecondition for a refusal."""
+        async with self.request(method, path, None, body=body) as response:
             try:
                 if response.status != 200:
                     raise FailedPrecondition((await response.json())["message"])
-                async for message in json_lines(response):
-                    yield message
+                yield response.content.iter_any()
             except aiohttp.ClientError:
                 raise EngineGone(self.url) from None
 

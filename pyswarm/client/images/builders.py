@@ -1,18 +1,16 @@
-"""Builds an image for one platform, with this machine's engine or on the daemon's node, and sends its blobs."""
+"""Builds an image for one platform, with this machine's engine or on a node, and sends its blobs."""
 
 import base64
 import json
 import os
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator
-from functools import cached_property
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
-from core.docker.oci import Descriptor, architecture_name
+from core.docker.oci import Descriptor
 from core.errors import FailedPrecondition, PyswarmError, Unavailable
-from core.executors import DOCKER, executor_of
-from pyswarm.client.connection import Client
+from pyswarm.client.connection import ApiPath, Client
 from pyswarm.client.errors import reason_in
 from pyswarm.client.images.inputs import Inputs, read_small_file
 from pyswarm.client.images.local import send_local_image
@@ -32,9 +30,8 @@ class Built(NamedTuple):
 
 
 class Builder(Protocol):
-    @property
-    def place(self) -> str:
-        """Where it builds, such as `on m1`."""
+    def place(self, platform: str) -> str:
+        """Return where it builds for this platform, such as `on m1`."""
 
     @property
     def architecture(self) -> str: ...
@@ -44,13 +41,14 @@ class Builder(Protocol):
 
 
 class ClientBuilder:
-    place = "with this machine's Docker Engine"
-
     def __init__(self, client: Client, start_progress: Callable[[], Progress], warn: Callable[[str], None]) -> None:
         self._client = client
         self._start_progress = start_progress
         self._warn = warn
         self._docker = Docker(os.environ)
+
+    def place(self, platform: str) -> str:
+        return "with this machine's Docker Engine"
 
     @property
     def architecture(self) -> str:
@@ -81,25 +79,30 @@ class ClientBuilder:
 
 
 class NodeBuilder:
-    def __init__(self, client: Client, start_progress: Callable[[], Progress]) -> None:
+    """Builds on the node that the daemon chooses for `stack`."""
+
+    def __init__(self, client: Client, start_progress: Callable[[], Progress], stack: str) -> None:
         self._client = client
         self._start_progress = start_progress
+        self._stack = stack
+        self._nodes: dict[str, api.Builder] = {}
 
-    @property
-    def place(self) -> str:
-        return f"on {self._info['Name']}"
+    def place(self, platform: str) -> str:
+        return f"on {self._node_for(platform)['Name']}"
 
     @property
     def architecture(self) -> str:
-        return architecture_name(self._info["Architecture"])
+        return self._node_for("")["Architecture"]
 
     @property
     def has_engine(self) -> bool:
-        return executor_of(self._info) == DOCKER
+        return self._node_for("")["HasEngine"]
 
-    @cached_property
-    def _info(self) -> api.Info:
-        return self._client.get("/info")
+    def _node_for(self, platform: str) -> api.Builder:
+        if platform not in self._nodes:
+            query = {"stack": self._stack, "platform": platform}
+            self._nodes[platform] = self._client.get(ApiPath[api.Builder](f"{BUILDS}/node"), query)
+        return self._nodes[platform]
 
     def build(self, inputs: Inputs, recipe: Recipe, known: Collection[str] | None, output: Output) -> Built:
         for name, context in inputs.contexts.items():

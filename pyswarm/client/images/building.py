@@ -48,6 +48,7 @@ class Building:
     ) -> None:
         self._is_brief = is_brief
         self._client = client
+        self._stack = stack
         self._choice = choice
         self._flags = flags
         self._reporter = reporter
@@ -83,7 +84,7 @@ class Building:
         for wanted in platforms:
             builder = self._builder(inputs, wanted)
             platform = wanted or self._default_platform(builder)
-            self._reporter.info(f"Building {name} {f'for {platform} ' if platform else ''}{builder.place}")
+            self._reporter.info(f"Building {name} {f'for {platform} ' if platform else ''}{builder.place(platform)}")
             built = self._build(builder, inputs, platform, known)
             _check_platform(platform, built.manifests)
             manifests += built.manifests
@@ -131,7 +132,7 @@ class Building:
     @cached_property
     def _builders(self) -> list[Builder]:
         arguments = (self._client, self._reporter.start_progress)
-        own, node = ClientBuilder(*arguments, self._reporter.warn_once), NodeBuilder(*arguments)
+        own, node = ClientBuilder(*arguments, self._reporter.warn_once), NodeBuilder(*arguments, self._stack)
         if self._choice == "node":
             return [_with_engine(node)]
         try:
@@ -153,8 +154,9 @@ class Building:
 def _with_engine(node: NodeBuilder) -> NodeBuilder:
     if not node.has_engine:
         raise FailedPrecondition(
-            f"a build needs a Docker Engine, and there is none {node.place}, which uses the native executor: run the "
-            "command on a machine with Docker and `--builder client`, or send it to a manager with an engine (`--host`)"
+            f"a build needs a Docker Engine, and there is none {node.place('')}, which uses the native executor: run "
+            "the command on a machine with Docker and `--builder client`, or send it to a manager with an engine "
+            "(`--host`)"
         )
     return node
 

@@ -220,6 +220,7 @@ class PushedImage(Image):
 
 PrunedImages = TypedDict("PrunedImages", {"ImagesDeleted": list[str], "SpaceReclaimed": int})
 MissingBlobs = TypedDict("MissingBlobs", {"Missing": list[str], "Sizes": NotRequired[dict[str, int | None]]})
+Builder = TypedDict("Builder", {"Name": str, "Architecture": str, "HasEngine": bool})
 BuildMessage = TypedDict(
     "BuildMessage", {"Output": str, "Error": str, "ID": str, "Manifests": list[dict[str, Json]]}, total=False
 )

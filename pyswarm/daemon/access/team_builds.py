@@ -5,13 +5,15 @@ from collections.abc import Sequence
 from aiohttp import web
 
 from core.docker.images import BUILD_REGISTRY, check_name
-from core.docker.oci import architecture_name
-from core.errors import FailedPrecondition, NotFound, PermissionDenied
-from core.model import TeamSpec
+from core.errors import NotFound, PermissionDenied
+from core.model import Node, Team, TeamSpec
 from core.settings.teams import BUILD, Access
-from manager.rules.teams import suits_team, team_of
-from pyswarm.common.http import read_body
-from pyswarm.daemon.access.team_handlers import TEAM_CONTROL, WHOLE_ENGINE, WHOLE_NODE
+from manager.rules.nodes import hostname_of
+from manager.rules.team_builders import architecture_of, builder_for
+from manager.rules.teams import team_of
+from pyswarm.common import api
+from pyswarm.common.http import json_response, read_body
+from pyswarm.daemon.access.team_handlers import TEAM_CONTROL, WHOLE_NODE
 from pyswarm.daemon.access.team_images import TeamBlobs, Uploads
 from pyswarm.daemon.api.confined_build import ConfinedBuild
 from pyswarm.daemon.api.handlers import builds
@@ -33,30 +35,41 @@ async def upload(request: web.Request) -> web.Response:
     return await builds.upload_to(request, _own_pieces(request))
 
 
+async def show_builder(request: web.Request) -> web.Response:
+    """Return the node on which the user's builds for `stack` and `platform` would run."""
+    team = _building_team(request, request.query.get("stack", ""))
+    node = _builder(request, team, request.query.get("platform", ""))
+    return json_response(api.Builder(Name=hostname_of(node), Architecture=architecture_of(node), HasEngine=True))
+
+
 async def build(request: web.Request) -> web.StreamResponse:
-    """Build an image for one of the user's own stacks, if this manager satisfies the team's constraints."""
-    node, view, pieces = request.app[WHOLE_NODE], request[WHOLE_VIEW], _own_pieces(request)
+    """Build an image for one of the user's own stacks, on a node that satisfies the team's constraints."""
+    node, pieces = request.app[WHOLE_NODE], _own_pieces(request)
     job = builds.read_job(Fields(await read_body(request)))
     registry, _, name = job.tags[0].partition("/")
     if registry != BUILD_REGISTRY or len(job.tags) > 1:
         raise Refused(f"the name {job.tags[-1]}, as for the base of another service's build")
     check_name(name)
     note(request, name)
-    request[TEAM_CONTROL].require(name)
-    team, own_node = team_of(view, name), view.node(node.status().node_id)
-    assert team is not None
-    _require_exception(request, [team.spec])
-    info = await node.engine_info()
-    if own_node is None or not suits_team(team.spec, own_node):
-        raise FailedPrecondition(
-            f"builds run on a manager, but {info['Name']} is outside the constraints of team {team.spec.name} "
-            f"({', '.join(team.spec.constraints)}): build on a machine with Docker"
-        )
-    confined = ConfinedBuild(job, team, request.app[WHOLE_ENGINE], architecture_name(str(info["Architecture"])))
+    team = _building_team(request, name)
+    confined = ConfinedBuild(job, team, _builder(request, team, job.recipe.platform), node.streams())
     for folder in job.folders.values():
         if not all(map(pieces.touch, (*folder.listing, *folder.data))):
             raise NotFound("the node lacks a part of the build's folder: try again")
     return await builds.respond(request, builds.builds_of(node), job, confined)
+
+
+def _building_team(request: web.Request, name: str) -> Team:
+    """Return the team of the stack or image with this name. Raises PermissionDenied if the user may not build it."""
+    request[TEAM_CONTROL].require(name)
+    team = team_of(request[WHOLE_VIEW], name)
+    assert team is not None
+    _require_exception(request, [team.spec])
+    return team
+
+
+def _builder(request: web.Request, team: Team, platform: str) -> Node:
+    return builder_for(request[WHOLE_VIEW], team, platform, request.app[WHOLE_NODE].status().node_id)
 
 
 def _own_pieces(request: web.Request) -> TeamBlobs:

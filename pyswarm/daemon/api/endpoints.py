@@ -185,6 +185,7 @@ ROUTES: tuple[Route, ...] = (
     ("GET", "/distribution/pyswarm.invalid/{ref:.+}/json", images.distribution),
     ("GET", "/distribution/{ref:.+}/json", proxy.look_up_image),
     ("POST", "/pyswarm/builds", builds.build),
+    ("GET", "/pyswarm/builds/node", builds.show_builder),
     ("POST", "/pyswarm/builds/local", builds.note_local),
     ("DELETE", "/pyswarm/builds/pieces", builds.prune),
     ("POST", "/pyswarm/builds/pieces/missing", builds.missing),

@@ -32,8 +32,8 @@ _RELEASE_SECONDS = 1.0
 """BuildKit records the last use of its cache shortly after the end of a build."""
 
 
-type Confined = Callable[[Path, Output], Awaitable[str]]
-"""Builds an image from a folder, in place of the `docker` command, and returns its id."""
+type Confined = Callable[[Path, Output], Awaitable[tuple[str, list[SavedImage]]]]
+"""Builds an image from a folder, in place of the `docker` command. Returns its id, and the blobs that are needed."""
 
 
 class Folder(NamedTuple):
@@ -50,6 +50,9 @@ class Job(NamedTuple):
     tags: Sequence[str]
     known: Collection[str] | None
     """The ids of images whose blobs are not needed; None if no image's blobs are."""
+
+    def needs_blobs(self, image_id: str) -> bool:
+        return self.known is not None and image_id not in self.known
 
 
 class NodeBuilds:
@@ -70,7 +73,7 @@ class NodeBuilds:
         `output` may be called in another thread.
         """
         if self._lock.locked():
-            output("Waiting for another build on this node")
+            output("Waiting for another build on this manager")
         async with self._lock:
             inherited = {name: value for name, value in os.environ.items() if name != "DOCKER_CONTEXT"}
             docker = Docker({"HOME": str(Path.home()), **inherited, "DOCKER_HOST": self._engine_url})
@@ -79,11 +82,11 @@ class NodeBuilds:
                 folders = await _in_thread(docker, lambda: self._write_folders(job))
                 if confined is None:
                     image_id = await _in_thread(docker, lambda: _build(docker, job, folders, output))
+                    if not job.needs_blobs(image_id):
+                        return image_id, []
+                    images = await _in_thread(docker, lambda: self._export(docker, image_id, blobs, output))
                 else:
-                    image_id = await confined(folders[MAIN], output)
-                if job.known is None or image_id in job.known:
-                    return image_id, []
-                images = await _in_thread(docker, lambda: self._export(docker, image_id, blobs, output))
+                    image_id, images = await confined(folders[MAIN], output)
                 await _keep(images, blobs)
                 return image_id, [image.manifest for image in images]
             except OSError as error:

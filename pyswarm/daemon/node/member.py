@@ -44,6 +44,7 @@ from pyswarm.daemon.usage_history.database import UsageDatabase
 from pyswarm.daemon.versions import PYSWARM_VERSION
 from worker.agent import Agent
 from worker.database import SqliteDatabase
+from worker.engine_calls.builds import serve_build_call
 from worker.engine_calls.cleanup import Cleanup
 from worker.engine_calls.facts import serve_facts
 from worker.engine_calls.local_engine import LocalEngine
@@ -205,6 +206,7 @@ class Member:
         history = UsageDatabase(self._state.usage_database)
         kinds: dict[str, Serve] = {
             "audit": partial(serve_audit, self._state.audit),
+            "build_call": partial(serve_build_call, engine),
             "engine_call": calls.serve,
             "facts": partial(serve_facts, engine, self.images, lambda: self._agent.tasks),
             "image_progress": self.images.serve_progress,

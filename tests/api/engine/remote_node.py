@@ -6,20 +6,13 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from types import SimpleNamespace
 
-import grpc
 import psutil
 
-from core.ids import new_id
-from core.model import ContainerStatus, Role, Task, TaskState, TaskStatus
-from identity.access import AccessInterceptor
-from identity.channels import SERVER_OPTIONS
-from manager.streams.node_streams import Streams
-from proto.streams_pb2 import StreamInvitation
-from proto.streams_pb2_grpc import add_StreamsServicer_to_server
+from core.model import ContainerStatus, Task, TaskState, TaskStatus
 from pyswarm.daemon.node_api import InitRequest
-from tests.support.data.certificates import Issuer
 from tests.support.fakes.fake_node import FakeNode
 from tests.support.servers.engine import PrivateEngine
+from tests.support.servers.node_streams import streams_to
 from worker.engine_calls.cleanup import Cleanup
 from worker.engine_calls.container_processes import is_in_container
 from worker.engine_calls.local_engine import LocalEngine
@@ -49,7 +42,7 @@ def _process_in(container: str) -> int:
 async def remote_node(manager: FakeNode, engine: PrivateEngine, folder: Path) -> AsyncIterator[RemoteNode]:
     """Add the node w1 to the cluster of `manager`, and run the task web.1 on it."""
     await manager.init(InitRequest())
-    cluster, issuer = manager.cluster, Issuer()
+    cluster = manager.cluster
     w1 = await cluster.add_node("w1")
     service = await cluster.run("web")
     (created,) = cluster.store.tasks_of_service(service.id)
@@ -63,23 +56,9 @@ async def remote_node(manager: FakeNode, engine: PrivateEngine, folder: Path) ->
     cleanup.resume()
     tasks = [SimpleNamespace(task=task, status=task.status)]
     calls = EngineCalls(LocalEngine(engine.url), lambda: tasks, lambda: (), cleanup)
-    server = StreamServer(issuer.credentials(w1.id).channel, {"engine_call": calls.serve})
-
-    async def invite(node_id: str, stream_id: str, ticket: bytes, addr: str) -> None:
-        assert node_id == w1.id
-        server.accept(StreamInvitation(id=stream_id, ticket=ticket, addr=address))
-
-    streams = Streams(cluster.store, invite, "")
-    manager.streams = lambda: streams
-    listener = grpc.aio.server(interceptors=[AccessInterceptor(lambda *_: None)], options=list(SERVER_OPTIONS))
-    add_StreamsServicer_to_server(streams, listener)
-    port = listener.add_secure_port("127.0.0.1:0", issuer.credentials(new_id(), Role.MANAGER).server_credentials())
-    address = f"127.0.0.1:{port}"
-    await listener.start()
     try:
-        yield RemoteNode(server, engine, task, container)
+        async with streams_to(manager, w1.id, {"engine_call": calls.serve}) as server:
+            yield RemoteNode(server, engine, task, container)
     finally:
-        await server.close()
         await cleanup.close()
-        await listener.stop(0)
         engine.request("DELETE", f"/containers/{container}?force=1")

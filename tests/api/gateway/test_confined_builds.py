@@ -1,9 +1,10 @@
-"""Deployers without Docker build in the node's engine, which is a real one without a network. Needs root."""
+"""Deployers without Docker build in a worker's engine, which is a real one without a network. Needs root."""
 
 import asyncio
 import json
 import tarfile
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
+from functools import partial
 from pathlib import Path
 from urllib.parse import urlencode
 
@@ -15,7 +16,10 @@ from tests.support.commands.docker_cli import Result
 from tests.support.fakes.fake_node import FakeNode
 from tests.support.gateway import RunningGateway
 from tests.support.servers.engine import PrivateEngine
+from tests.support.servers.node_streams import streams_to
 from tests.support.waiting import eventually, wait_for
+from worker.engine_calls.builds import serve_build_call
+from worker.engine_calls.local_engine import LocalEngine
 
 pytestmark = [pytest.mark.lab, pytest.mark.release]
 MIRROR = "127.0.0.1:5000"
@@ -76,14 +80,16 @@ class Builds:
 
 
 @pytest.fixture
-async def builds(gateway: RunningGateway, node: FakeNode, laptop, tmp_path: Path) -> Builds:
+async def builds(gateway: RunningGateway, node: FakeNode, engine, laptop, tmp_path: Path) -> AsyncIterator[Builds]:
+    """Only the worker w1 has the engine."""
     node.build_folder = tmp_path / "builds"
-    node.engine = {**node.engine, "Architecture": "x86_64"}
-    deployers = {}
+    node.engine_url = f"unix://{tmp_path}/none"
+    deployers, w1 = {}, await node.cluster.add_node("w1")
     for team in ("app", "other"):
         await gateway.add_team(team, allow=("build",), limits=LIMITS)
         deployers[team] = await laptop(await gateway.add_user(team, f"deployer:{team}"))
-    return Builds(node, deployers, tmp_path / "project")
+    async with streams_to(node, w1.id, {"build_call": partial(serve_build_call, LocalEngine(engine.url))}):
+        yield Builds(node, deployers, tmp_path / "project")
 
 
 async def test_build_has_its_files_and_arguments_the_teams_limits_and_its_own_network(builds: Builds, engine):
@@ -118,6 +124,7 @@ async def test_step_beyond_the_memory_limit_is_killed(builds: Builds):
         ("FROM scratch\nCOPY --from=busybox /bin /out", "cannot pull busybox:latest"),
         ("FROM triggers", "ONBUILD"),
         ("FROM labelled", "the label com.docker.swarm.task.id"),
+        ("FROM base\nLABEL build.pyswarm.team=other", "lacks its team's label"),
         ("FROM base\nRUN yes", "the build prints over"),
     ],
 )
@@ -148,12 +155,13 @@ async def test_build_removes_old_stages_of_its_own_team_only(builds: Builds, eng
         return {image["Id"] for image in engine.request("GET", '/images/json?filters={"dangling":["true"]}')}
 
     dockerfile = "FROM base\nRUN echo old > /file\nFROM scratch\nCOPY --from=0 /file /"
+    await builds.files("FROM base")  # takes the name from the image of an earlier test's team
     await builds.files(dockerfile, "other")
     of_others = unnamed()
     await builds.files(dockerfile)
     stages = unnamed() - of_others
     assert stages
-    monkeypatch.setattr("pyswarm.daemon.api.confined_build._CACHE_TIME", "0s")
+    monkeypatch.setattr("worker.engine_calls.builds._CACHE_TIME", "0s")
     await builds.files("FROM base")
     assert not stages & unnamed()
     assert unnamed() >= of_others

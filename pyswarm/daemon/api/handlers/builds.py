@@ -8,11 +8,14 @@ from pathlib import Path
 
 from aiohttp import web
 
+from core.docker.oci import architecture_name
 from core.errors import InvalidArgument, PyswarmError
+from core.executors import DOCKER, executor_of
 from pyswarm.common import api
 from pyswarm.common.builds.recipe import MAIN, Recipe
 from pyswarm.common.http import JSON, as_json, json_response, read_body
 from pyswarm.daemon.api.handlers.blobs import read_digests, receive_blob
+from pyswarm.daemon.api.handlers.system import without_engine
 from pyswarm.daemon.api.node_builds import MAX_PIECE, Confined, Folder, Job, NodeBuilds
 from pyswarm.daemon.http.audit import record
 from pyswarm.daemon.http.request import control, node_of
@@ -59,12 +62,23 @@ async def note_local(request: web.Request) -> web.Response:
     return done(204)
 
 
+async def show_builder(request: web.Request) -> web.Response:
+    """Return the `Name` and `Architecture` of the node on which your builds run, and whether it `HasEngine`.
+
+    For an admin, it is this node. For a deployer, [it depends](images.md#builds-of-deployers) on `stack` and
+    `platform`.
+    """
+    info = await node_of(request).engine_info() or without_engine()
+    name, architecture = str(info["Name"]), architecture_name(str(info["Architecture"]))
+    return json_response(api.Builder(Name=name, Architecture=architecture, HasEngine=executor_of(info) == DOCKER))
+
+
 async def build(request: web.Request) -> web.StreamResponse:
     """Run `docker build` on this node, and keep the image's blobs as if they were uploaded.
 
     Each line of the response is a JSON object with a line of `Output`. The last has an `Error`, or the image's `ID` and
     its `Manifests`. Closing the connection ends the build. `pyswarm/client/images/builders.py` writes the body.
-    A deployer's build is [confined](images.md#builds-of-deployers).
+    A deployer's build is [confined](images.md#builds-of-deployers), and runs on one of its team's nodes.
     """
     return await respond(request, _builds(request), read_job(Fields(await read_body(request))))
 

@@ -63,7 +63,7 @@ async def info(request: web.Request) -> web.Response:
     `docker info` does not show the warnings in `Swarm`. So the engine's field `Warnings` contains these warnings too.
     """
     node = node_of(request)
-    engine = await node.engine_info() or _without_engine()
+    engine = await node.engine_info() or without_engine()
     swarm = await _show_local_swarm(node) | _show_data_path_port(node, engine)
     if engine_swarm.is_active(engine):
         swarm["HasDockerSwarm"] = True
@@ -130,7 +130,7 @@ async def _show_membership(node: NodeApi) -> api.SwarmInfo:
     return {**shown, **omit_zero(Warnings=warnings)}
 
 
-def _without_engine() -> api.Info:
+def without_engine() -> api.Info:
     return {
         "ID": "",
         "Name": socket.gethostname(),

@@ -7,6 +7,7 @@ import json
 import re
 from collections.abc import AsyncGenerator, AsyncIterator, Iterable
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from pathlib import Path
 
 import aiohttp
@@ -14,7 +15,7 @@ import pytest
 
 from core.docker.log_frames import STDERR
 from core.ids import new_id
-from core.model import Hook, Task, TaskState, TaskStatus, Team, TeamSpec
+from core.model import Hook, Release, Task, TaskState, TaskStatus, Team, TeamSpec
 from manager.rules.tasks import is_live
 from manager.state.store import STORED
 from proto.streams_pb2 import StreamFrame, StreamRequest
@@ -270,3 +271,27 @@ async def test_read_only_dashboard_has_no_hidden_value_on_any_page(shop: Shop):
     seen = await views(shop, str(shop.socket), is_read_only=True)
     assert not places(seen)
     check_failures_are_shown(seen)
+
+
+async def test_output_of_a_failed_smoke_test_reaches_only_those_who_may_read_the_logs(tmp_path: Path, monkeypatch):
+    monkeypatch.setattr("pyswarm.daemon.api.handlers.events.time_ns", lambda: 2 * 10**18)
+    node, file, output = FakeNode(), tmp_path / "compose.yaml", marked("MARK_output")
+    node.audit_folder = tmp_path / "audit"
+    await node.init(InitRequest())
+    smoke = {"image": "curl", "depends_on": ["web"], "x-smoke-test": True}
+    file.write_text(json.dumps({"services": {"web": {"image": "app"}, "smoke": smoke}}))
+    async with gateway_for(node) as gateway, serve(node, tmp_path / "pyswarm.sock"):
+        shop, store = Shop(gateway, None, tmp_path), node.cluster.store
+        for team in ("shop", "blog"):
+            await gateway.add_team(team)
+        await PyswarmCli(shop.socket)("stack", "deploy", "--detach", "--resolve-image=never", f"-c{file}", "shop")
+        running = ("shop_smoke", TaskState.RUNNING)
+        await eventually("the test runs", lambda: (shop.task.service_name, shop.task.status.state) == running)
+        test_id = shop.task.id
+        status = replace(shop.task.status, state=TaskState.FAILED, err="task: non-zero exit (22)", output=output)
+        await shop.cluster.write(lambda tx: tx.change(shop.task, status=status))
+        await eventually("the release has failed", lambda: any(release.cause for release in store.all(Release)))
+        for name, grant, expected in (("vic", "viewer:shop", {output}), ("bo", "deployer:blog", set())):
+            user = await gateway.session(await gateway.add_user(name, grant))
+            assert places(await responses(user, ("shop", "shop_smoke", test_id))).keys() == expected
+            assert places(await views(shop, user.connector.path, has_login=True)).keys() == expected

@@ -6,7 +6,7 @@ The node writes each request itself, so a manager can pass no other path or opti
 """
 
 import json
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
 from typing import Any
 from urllib.parse import quote, urlencode
@@ -42,6 +42,11 @@ async def serve_build_call(engine: LocalEngine, call: BuildCall, stream: Stream)
                 raise InvalidArgument("malformed BuildCall: it has no step")
     except EngineGone:
         raise Unavailable("the Docker Engine on the build's node does not answer: is it running?") from None
+
+
+def messages_in(stream: Stream) -> AsyncIterator[dict[str, Any]]:
+    """Return the engine's messages in the node's response to the step `build`."""
+    return json_lines(stream.data())
 
 
 async def _pull(engine: LocalEngine, image: str, stream: Stream) -> None:

@@ -26,8 +26,7 @@ from pyswarm.common.builds.ticker import ticking
 from pyswarm.daemon.api.node_builds import Job, chunks_of
 from pyswarm.daemon.api.team_dockerfile import Refused, TeamDockerfile, check_labels
 from pyswarm.daemon.node_api import NodeStreams
-from worker.engine.client import json_lines
-from worker.engine_calls.builds import DOCKERFILE, TEAM_LABEL
+from worker.engine_calls.builds import DOCKERFILE, TEAM_LABEL, messages_in
 
 _LONGEST_BUILD = 3600
 """In seconds. This manager's other builds wait meanwhile."""
@@ -95,7 +94,7 @@ class ConfinedBuild:
         async with self._open(BuildCall(build=self._options)) as stream:
             sending = asyncio.create_task(_send(archive, stream))  # the engine may fail before it has read all
             try:
-                return await self._follow(json_lines(stream.data()), output)
+                return await self._follow(messages_in(stream), output)
             finally:
                 sending.cancel()
                 await asyncio.wait([sending])

@@ -155,7 +155,7 @@ async def test_build_removes_old_stages_of_its_own_team_only(builds: Builds, eng
         return {image["Id"] for image in engine.request("GET", '/images/json?filters={"dangling":["true"]}')}
 
     dockerfile = "FROM base\nRUN echo old > /file\nFROM scratch\nCOPY --from=0 /file /"
-    await builds.files("FROM base")  # takes the name from the image of an earlier test's team
+    await builds.files("FROM base\nENV FIRST=1")  # takes the name from the image of an earlier test's team
     await builds.files(dockerfile, "other")
     of_others = unnamed()
     await builds.files(dockerfile)

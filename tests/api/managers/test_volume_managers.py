@@ -40,6 +40,8 @@ def test_follower_forwards_and_a_restored_cluster_keeps_volumes_and_targets(tmp_
 
         file = str(tmp_path / "cluster.backup")
         follower.pyswarm("backup", "--passphrase-file", "-", file, stdin=PASSPHRASE)
+        leader.stop()
+        follower.stop()
         own = ("--advertise-addr", later.addr, "--listen-addr", later.addr)
         later.pyswarm("restore", "--passphrase-file", "-", *own, file, stdin=PASSPHRASE)
         assert later.client.get(TARGETS) == targets

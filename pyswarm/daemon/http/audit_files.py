@@ -33,7 +33,6 @@ log = logger("audit")
 
 class Excerpt(NamedTuple):
     entries: list[api.AuditEntry]
-    """The oldest first."""
     damaged: int = 0
     """The number of damaged lines that the search has passed. Each may have matched."""
 
@@ -54,7 +53,7 @@ def append(folder: Path, entry: api.AuditEntry) -> None:
 
 
 async def read(folder: Path, wanted: AuditRequest) -> Excerpt:
-    """Return the last entries that match. Raises OSError."""
+    """Return the last entries that match, the oldest first. Raises OSError."""
     damaged: list[int] = []
     with ExitStack() as stack:
         # No rotation can happen before all files are open.

@@ -25,8 +25,7 @@ async def show_trail(request: web.Request) -> web.Response:
     """Return the last `tail` (default 1000) `Entries` that match `since`, `until`, `user`, `stack` and `object`.
 
     `More` says that older ones match too. `Unreachable` maps the managers whose entries are missing to the reasons,
-    and `Damaged` maps managers to the number of their lines that cannot be read.
-    Deployers get [a part](audit.md#for-deployers).
+    and `Damaged` has each manager's number of damaged lines. Deployers get [a part](audit.md#for-deployers).
     """
     return json_response(await read_trail(node_of(request), *wanted_by(request)))
 

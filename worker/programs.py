@@ -57,6 +57,7 @@ async def started(
     environment: Mapping[str, str] | None = None,
     stdin: int = PIPE,
     is_protected: bool = False,
+    pass_fds: Sequence[int] = (),
 ) -> AsyncIterator[Program]:
     """Run the program during the block, in a session without a terminal. Raises OSError.
 
@@ -64,7 +65,14 @@ async def started(
     `grace` seconds. It keeps the daemon's CPU priority and OOM score only with `is_protected`.
     """
     process = Popen(  # noqa: ASYNC220 - it does not wait
-        command, stdin=stdin, stdout=PIPE, stderr=PIPE, cwd=cwd, env=environment, start_new_session=True
+        command,
+        stdin=stdin,
+        stdout=PIPE,
+        stderr=PIPE,
+        cwd=cwd,
+        env=environment,
+        start_new_session=True,
+        pass_fds=pass_fds,
     )
     if not is_protected:
         remove_protection(process.pid)

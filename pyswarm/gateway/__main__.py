@@ -1,4 +1,7 @@
-"""The gateway's process. The arguments are its port and the daemon's socket. It ends when its input closes."""
+"""The gateway's process. It ends when its input closes.
+
+The arguments are the file descriptor of its listening socket, and the path of the daemon's socket.
+"""
 
 import asyncio
 import json
@@ -45,19 +48,11 @@ def _close_input() -> None:
 
 
 def main() -> None:
-    port = int(sys.argv[1])
+    listener = socket.socket(fileno=int(sys.argv[1]))
     daemon_socket = sys.argv[2]
     configure()
     signal.signal(signal.SIGINT, lambda *_: _close_input())
     os.setpriority(os.PRIO_PROCESS, 0, 0)  # do not inherit the daemon's higher priority
-    has_ipv6 = socket.has_dualstack_ipv6()
-    family = socket.AF_INET6 if has_ipv6 else socket.AF_INET
-    try:
-        listener = socket.create_server(("", port), family=family, dualstack_ipv6=has_ipv6)
-    except OSError as error:
-        reason = os.strerror(error.errno or 0)
-        print(f"cannot listen on port {port} ({reason}): choose another with `pyswarm gateway enable --port`")
-        sys.exit(1)
     asyncio.run(_serve(listener, daemon_socket))
 
 

@@ -6,7 +6,7 @@ import socket
 import sys
 import time
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
 
@@ -35,17 +35,23 @@ volumes:
 
 @asynccontextmanager
 async def gateway_process(hosted: Hosted, refused: list[str]) -> AsyncIterator[Caller]:
-    """Run the gateway's program on a port of its own. At the end, add the reads that have failed to `refused`."""
+    """Run the gateway's program on a port of its own. At the end, add the reads that have failed to `refused`.
+
+    The first request does not wait for the program's start.
+    """
     port = free_port()
+    listener = process._listen(port)
     ours, theirs = socket.socketpair()
-    command = (sys.executable, "-P", gateway_without_files.__file__, str(port), hosted.gateway.socket_path)
+    command = (sys.executable, "-P", gateway_without_files.__file__, str(listener.fileno()), hosted.gateway.socket_path)
     with ours, theirs:
-        program = await asyncio.create_subprocess_exec(*command, stdin=theirs, stdout=asyncio.subprocess.PIPE)
+        program = await asyncio.create_subprocess_exec(
+            *command, stdin=theirs, stdout=asyncio.subprocess.PIPE, pass_fds=[listener.fileno()]
+        )
+        listener.close()
         ours.sendall(settings_line(hosted))
         connector = aiohttp.TCPConnector(ssl=hosted.gateway.tls, resolver=Loopback())
         try:
             async with aiohttp.ClientSession(f"https://{HOST}:{port}", connector=connector) as session:
-                await wait_until_listening(port, program)
                 link = replace(hosted.gateway.link, port=port)
                 yield Caller(replace(hosted, gateway=replace(hosted.gateway, link=link)), session)
         finally:
@@ -60,13 +66,6 @@ def settings_line(hosted: Hosted) -> bytes:
     settings = process._read_settings(hosted.node)
     public = issue_leaf(HOST, settings.root, time.time_ns())
     return process._settings_line(replace(settings, public=public.key + public.chain))
-
-
-async def wait_until_listening(port: int, program: asyncio.subprocess.Process) -> None:
-    while program.returncode is None:
-        with suppress(ConnectionRefusedError), socket.create_connection(("127.0.0.1", port)):
-            return
-        await asyncio.sleep(0.05)
 
 
 def addresses(hosted: Hosted) -> list[str]:

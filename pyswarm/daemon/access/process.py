@@ -44,34 +44,51 @@ class _Settings:
 async def serve_users(node: NodeApi, changes: Changes, path: Path) -> None:
     """Run the gateway, with a socket at the absolute `path`, until it is disabled or gets another port.
 
-    `changes` are those of the node's view. Raises FailedPrecondition if the process ends.
+    `changes` are those of the node's view. Raises FailedPrecondition if the port is in use, or the process ends.
     """
     settings = _read_settings(node)
     if settings is None:
         return
     app = make_users_app(node)
     server = Server(app, path)
+    listener = _listen(settings.spec.port)
     ours, theirs = socket.socketpair()
     watching = asyncio.create_task(app[SESSIONS].watch())
     try:
         await server.start()
         os.chown(path, GATEWAY_USER, -1)
-        command = (*_COMMAND, str(settings.spec.port), str(path))
-        async with started(command, grace=1, environment=_environment(), stdin=theirs.fileno()) as program:
+        command = (*_COMMAND, str(listener.fileno()), str(path))
+        async with started(
+            command, grace=1, environment=_environment(), stdin=theirs.fileno(), pass_fds=[listener.fileno()]
+        ) as program:
             ending = asyncio.create_task(_relay_log(program))
             await _send_settings(node, changes, settings.spec.port, ours, ending)
             if ending.done():
-                raise FailedPrecondition(ending.result() or "its process has ended")
+                raise FailedPrecondition("its process has ended")
             ending.cancel()
     finally:
         watching.cancel()
+        listener.close()
         ours.close()
         theirs.close()
         await server.stop()
 
 
+def _listen(port: int) -> socket.socket:
+    """Open the port before the process starts. Early clients then wait for it, and are not refused."""
+    has_ipv6 = socket.has_dualstack_ipv6()
+    family = socket.AF_INET6 if has_ipv6 else socket.AF_INET
+    try:
+        return socket.create_server(("", port), family=family, dualstack_ipv6=has_ipv6)
+    except OSError as error:
+        reason = os.strerror(error.errno or 0)
+        raise FailedPrecondition(
+            f"cannot listen on port {port} ({reason}): choose another with `pyswarm gateway enable --port`"
+        ) from None
+
+
 async def _send_settings(
-    node: NodeApi, changes: Changes, port: int, channel: socket.socket, ending: asyncio.Task[str]
+    node: NodeApi, changes: Changes, port: int, channel: socket.socket, ending: asyncio.Task[None]
 ) -> None:
     """Send a line with the settings at each change, and a new certificate each day."""
     channel.setblocking(False)
@@ -119,11 +136,10 @@ def _read_settings(node: NodeApi) -> _Settings | None:
     return _Settings(gateway.spec, root, public)
 
 
-async def _relay_log(program: Program) -> str:
-    """Pass the process's log on. When it ends, return the reason that it has printed."""
+async def _relay_log(program: Program) -> None:
+    """Pass the process's log on, until the process ends."""
     while data := await program.stderr.read(1 << 16):
         sys.stderr.write(data.decode(errors="replace"))
-    return (await program.stdout.read()).decode(errors="replace").strip()
 
 
 def _environment() -> dict[str, str]:

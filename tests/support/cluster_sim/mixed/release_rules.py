@@ -115,7 +115,9 @@ class ReleaseRules:
 
     def _check_failure(self, release: Release, attempt: _Attempt) -> None:
         cause = release.cause
-        served = (task for name in (WEB, API) for task in self._addresses.tasks_of(name))
+        fronts = self._addresses.tasks_of(WEB)
+        reached = [task for front in fronts for task in self._addresses.reached_by(front, API)]
+        served = [*fronts, *reached, *self._addresses.tasks_of(API)]
         if any(image_of(task.spec) in (Image.ERRORS, Image.HANGING) for task in served) and cause.code == Cause.ERRORS:
             attempt.must_succeed = False  # the broken version of a superseded release has not been replaced in time
         if cause.code == Cause.BACKUP_FAILED and self._world.job_failed_at >= attempt.began_at:

@@ -31,26 +31,34 @@ def fitted(view: View, release: Release, wished: Plans, memory: MemoryUse) -> Pl
     """Return plans that fit. `wished` has all changes in the release's order."""
     needed = sum(change.memory for change in wished) * HEADROOM
     tight = {node_id: size for node_id, size in memory.available.items() if size < needed}
-    with_standby = {change: _with_standby(change, plan) for change, plan in wished.items()}
     if not any(_competes(change, plan, bool(tight)) for change, plan in wished.items()):
-        return with_standby
+        return _with_standby(wished)
     run = DryRun(view, memory._replace(available=tight))
     for task in _removed_first(view, release):
         run.remove(task)
-    if with_standby != wished and _fit(run, with_standby, at_once=True):
-        return _with_task_limits(run, with_standby, at_once=True)
-    if _fit(run, wished, at_once=True):
-        return _with_task_limits(run, wished, at_once=True)
+    at_once = _fit(run, wished, at_once=True)
+    plans = wished if at_once else _taking_turns(run, wished)
+    with_standby = _with_standby(plans)
+    if with_standby != plans and _fit(run, with_standby, at_once):
+        plans = with_standby
+    return _with_task_limits(run, plans, at_once)
+
+
+def _taking_turns(run: DryRun, wished: Plans) -> Plans:
     plans = _in_turns(run, wished)
     for change, plan in list(plans.items()):
         if plan is IN_BATCHES:
             plans[change] = _switch_or_batches(run, plans, change, wished[change])
-    return _with_task_limits(run, _with_predecessors(run, plans))
+    return _with_predecessors(run, plans)
 
 
-def _with_standby(change: GroupChange, plan: UpdatePlan) -> UpdatePlan:
-    is_useful = plan.method == Method.SWITCH and change.release.options.revert != Revert.NEVER and change.proved
-    return replace(plan, keeps_standby=True) if is_useful else plan
+def _with_standby(plans: Plans) -> Plans:
+    """Let the switches keep the tasks of the last proved version, if a revert can use them."""
+    found = dict(plans)
+    for change, plan in plans.items():
+        if plan.method == Method.SWITCH and change.release.options.revert != Revert.NEVER and change.proved:
+            found[change] = replace(plan, keeps_standby=True)
+    return found
 
 
 def _switch_or_batches(run: DryRun, plans: Plans, change: GroupChange, switch: UpdatePlan) -> UpdatePlan:

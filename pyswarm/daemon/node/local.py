@@ -20,6 +20,7 @@ from core.logs import logger
 from core.model import BackupSnapshot, Role
 from identity.files import Locked
 from identity.unlock import parse_unlock_key
+from ingress.client import end_relay
 from pyswarm.daemon.attachments.service import NodeAttachments
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.node.addresses import (
@@ -495,14 +496,20 @@ class LocalNodeApi:
             member = await new_member
             await self._start(member, member.enter())
         except OSError as error:
-            wipe_state(self._state)
+            await self._undo_start()
             raise self._disk_failed(error) from error
         except BaseException:
-            wipe_state(self._state)
+            await self._undo_start()
             raise
         finally:
             self._pending = False
         return member.identity.node_id
+
+    async def _undo_start(self) -> None:
+        try:
+            await end_relay(self._state.relay_socket)
+        finally:
+            wipe_state(self._state)
 
     async def _force_new_cluster(self, request: InitRequest) -> str:
         """Make this node the only manager of its cluster.

@@ -316,17 +316,20 @@ class Member:
         """Start the services of a node that has just created or joined a cluster.
 
         If the node is a manager, first wait until the manager leads the new cluster or is a Raft member of the existing
-        cluster. If the manager cannot start, remove the node from the cluster and raise the error. At the end, wait up
+        cluster. If a manager cannot start, remove the node from the cluster and raise the error. At the end, wait up
         to SESSION_WAIT seconds until the managers have stored the node's description. Until then, a user's update of
         the node can fail.
         """
-        if self.identity.role is Role.MANAGER:
-            try:
+        is_manager = self.identity.role is Role.MANAGER
+        try:
+            await self._prepare()  # a manager that fails after it has got a vote can cost the cluster its quorum
+            if is_manager:
                 await self._role.start()
-            except PyswarmError:
+        except PyswarmError:
+            if is_manager:
                 await withdraw(self._agent.managers, self._credentials)
-                raise
-        await self._run()
+            raise
+        self._run()
         with suppress(TimeoutError):  # the agent continues to connect in the background
             async with asyncio.timeout(SESSION_WAIT):
                 await self._agent.wait_for_first_session()
@@ -334,7 +337,8 @@ class Member:
     async def resume(self) -> None:
         """Start the services after a restart of the daemon. The agent starts even if the manager cannot."""
         self._role.certificate_changed()
-        await self._run()
+        await self._prepare()
+        self._run()
 
     def add_manager(self, addr: str) -> None:
         """Let the agent also try the manager at `addr` (host:port)."""
@@ -363,10 +367,13 @@ class Member:
         """After `resume`, wait until the manager runs or has failed to start. `error` is the reason of a failure."""
         await self._role.wait_for_first_attempt()
 
-    async def _run(self) -> None:
+    async def _prepare(self) -> None:
+        """Take the steps of the start that can fail."""
         self._faults.start()
         self._cleanup.resume()
         await asyncio.gather(self._ports.start(), self._host.check())
+
+    def _run(self) -> None:
         self._spawn("the agent", self._agent.run)
         self._spawn("the storing of the epoch", partial(keep_epoch_stored, self._known_epoch, self._state.epoch))
         self._spawn("the search for moved managers", self._try_given_managers)

@@ -2,17 +2,20 @@
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from unittest.mock import AsyncMock
 
 import grpc
+import pytest
 from structlog.testing import capture_logs
 
-from core.errors import NotLeader
+from core.errors import NotLeader, Unavailable
 from core.model import Role
 from identity.access import AccessInterceptor
 from identity.credentials import Credentials
 from manager.control import add_control_to_server
 from pyswarm.daemon.node.enrollment import withdraw
 from tests.support.data.certificates import Issuer
+from tests.support.servers.local_nodes import NoRelay, local_nodes
 
 UNREACHABLE = "127.0.0.1:1"
 
@@ -63,3 +66,17 @@ async def test_withdraw_without_managers_does_nothing() -> None:
     with capture_logs() as logged:
         await withdraw([], Issuer().credentials(role=Role.MANAGER))
     assert logged == []
+
+
+@pytest.mark.slow
+async def test_manager_whose_relay_does_not_start_leaves_the_quorum_as_it_was(tmp_path, monkeypatch) -> None:
+    async with local_nodes(tmp_path, 2, monkeypatch) as (first, second):
+        await first.init()
+        with monkeypatch.context() as patch:
+            patch.setattr(NoRelay, "start", AsyncMock(side_effect=Unavailable("the relay does not start")))
+            with pytest.raises(Unavailable, match="the relay does not start"):
+                await second.join_as_manager(first)
+        assert (len(first.api.manager.members), second.api.status().state) == (1, "inactive")
+        assert len(await first.api.control().list_nodes({})) == 1
+        await second.join_as_manager(first)
+        assert len(first.api.manager.members) == 2

@@ -38,6 +38,7 @@ LEAVE_DELETES = (
 """Follows each advice to leave by force that the only manager of a cluster can get."""
 MAY_BE_MADE = "The change may have been made: check before you repeat it"
 """The last sentence of an error message after a change with an unknown outcome."""
+NO_LEADER = "the cluster has no leader, or this manager cannot hear it: if this lasts, ask another manager"
 KIND_HEADER, SERVICE_HEADER = "Pyswarm-Error-Code", "Pyswarm-Error-Service"
 """The headers of an error response that have `kind` and `service`. The body stays as Docker's clients know it."""
 OUT_OF_SEQUENCE, WRONG_PASSPHRASE = "out-of-sequence", "wrong-passphrase"
@@ -136,7 +137,7 @@ class NotLeader(Unavailable):
     """This manager is not the leader. `leader` is the leader's host:port, empty if unknown."""
 
     def __init__(self, leader: str = "") -> None:
-        super().__init__(f"this manager is not the leader; ask {leader}" if leader else "the cluster has no leader")
+        super().__init__(f"this manager is not the leader; ask {leader}" if leader else NO_LEADER)
         self.leader = leader
 
 

@@ -105,7 +105,7 @@ async def test_unknown_method_is_refused(session):
         (errors.PermissionDenied("m"), 403, "rpc error: code = PermissionDenied desc = m"),
         (errors.Unauthenticated("m"), 401, "m"),
         (errors.ResourceExhausted("m"), 413, "m"),
-        (errors.NotLeader(), 503, "the cluster has no leader"),
+        (errors.NotLeader(), 503, errors.NO_LEADER),
         (errors.DeadlineExceeded("m"), 504, "m"),
         (errors.UnknownOutcome("m"), 500, "m"),
         (errors.Internal("m"), 500, "m"),

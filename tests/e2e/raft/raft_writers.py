@@ -24,7 +24,7 @@ _ANSWER = 8.0
 _MAX_SIZE = 1000
 
 WORDS = {
-    "NotLeader": r"this manager is not the leader; ask 10\.213\.\d+\.\d+:2377|the cluster has no leader",
+    "NotLeader": r"this manager is not the leader; ask 10\.213\.\d+\.\d+:2377|the cluster has no leader, .*",
     "Unavailable": r"the leader, 10\.213\.\d+\.\d+:2377, (does not answer;|is this .*) try again in a moment",
     "NoQuorum": r"the cluster has lost its quorum: \d of 3 managers can be reached and 2 are needed\. .*",
     "StorageFailed": r"cannot write \S+: .*\. To protect acknowledged data, this manager stops; free some disk .*",

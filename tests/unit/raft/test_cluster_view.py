@@ -68,7 +68,7 @@ def test_follower_names_the_leader_if_there_is_one() -> None:
     assert "ask b:2377" in refusal(view(Status(5, "b", False, 0), "abc")).message
     error = refusal(view(Status(5, "", False, 0), "abc"))
     assert isinstance(error, NotLeader)
-    assert error.message == "the cluster has no leader"
+    assert error.message.startswith("the cluster has no leader, or this manager cannot hear it")
     assert "2 of 5 managers" in refusal(view(Status(5, "", False, 0), "ab")).message
 
 

@@ -3,8 +3,10 @@
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
+from core.host_port import parse_host_port
 from core.model import Node, NodeState, Reachability, Service
 from core.model.autoscale import AutoscaleStatus
+from core.model.cluster import FormerManager
 from core.model.node import LeaderFault
 from manager.diagnosis.clocks import of_clocks
 from manager.diagnosis.encryption import of_conversion
@@ -17,6 +19,7 @@ from manager.images.findings import of_images
 from manager.notifications.notifiers import of_notifiers
 from manager.routing.certificates.findings import of_gateway
 from manager.routing.exposure import of_open_ports
+from manager.rules.nodes import hostname_of
 from manager.state.store import View
 from manager.storage.paths.advice import of_paths
 from manager.storage.targets import of_targets
@@ -48,11 +51,17 @@ def of_objects(view: View, now: int) -> list[Finding]:
 
 def _of_former_managers(view: View) -> Iterator[Finding]:
     for manager in view.cluster.former_managers if view.cluster is not None else ():
-        if manager.has_returned:
+        if manager.has_returned and not any(_has_joined_as(manager, node) for node in view.nodes()):
             name = f"{manager.hostname} at {manager.addr}" if manager.addr else manager.hostname
             message = f"the removed manager {name} runs again, and is kept out of the cluster"
             remedy = "switch it off, or run `pyswarm leave --force` on it and join it again; its volumes stay"
             yield Finding(Code.REMOVED_MANAGER, Severity.WARNING, message, remedy, subject=CLUSTER)
+
+
+def _has_joined_as(former: FormerManager, node: Node) -> bool:
+    """Return whether the machine is now this node. Its last call as a manager is reported for some time."""
+    has_its_address = not former.addr or parse_host_port(former.addr).host == node.status.addr
+    return has_its_address and hostname_of(node) == former.hostname
 
 
 def of_managers(nodes: Sequence[Node]) -> Iterator[Finding]:

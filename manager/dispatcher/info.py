@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
+from core.clock import SECOND
 from core.codec import encode
 from core.model import ClusterSpec, Meta, Node, NodeStatus
 from core.timing import ClusterTiming, timing
@@ -11,6 +12,9 @@ from manager.ca.rotation import signing
 from manager.state.store import View
 from proto import dispatcher_pb2 as pb
 from raft import Member
+
+_AFTER_RECOVERY = 300 * SECOND
+"""A term that begins within this time (ns) after a recovery may be its first. A large log takes long to load."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +48,16 @@ def time_on_former_period(view: View, timeout_factor: int, now: int) -> int:
     limit = timing(*view.size(), timeout_factor, cluster.former_heartbeat_period).lowering_limit
     elapsed = max(0, now - cluster.heartbeat_lowered_at)  # another manager's clock may have been ahead
     return max(0, limit - elapsed)
+
+
+def time_on_lost_managers(view: View, timeout_factor: int, now: int) -> int:
+    """Return for how long (ns) agents may try the managers that a recovery has just removed, before they try this."""
+    cluster = view.cluster
+    if cluster is None or not cluster.epoch or now > cluster.epoch + _AFTER_RECOVERY:
+        return 0
+    lost = sum(manager.epoch == cluster.epoch for manager in cluster.former_managers)
+    attempt = timing(*view.size(), timeout_factor).agent.timeouts(timeout_factor).connection
+    return int(lost * attempt * SECOND)
 
 
 def cluster_info(view: View, members: Iterable[Member], times: ClusterTiming) -> ClusterInfo:

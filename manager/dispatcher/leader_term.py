@@ -22,7 +22,13 @@ from identity.model import NodeIdentity
 from manager.dispatcher import nodes
 from manager.dispatcher.clones import Clones
 from manager.dispatcher.feed import Feed, Session, Term, Timer
-from manager.dispatcher.info import cluster_info, cluster_timing, session_info, time_on_former_period
+from manager.dispatcher.info import (
+    cluster_info,
+    cluster_timing,
+    session_info,
+    time_on_former_period,
+    time_on_lost_managers,
+)
 from manager.dispatcher.liveness import Liveness
 from manager.dispatcher.liveness_monitor import CatchUp, HandOver, LivenessMonitor
 from manager.dispatcher.nodes import Machine, RegistrationLimit
@@ -276,6 +282,7 @@ class LeaderTerm[Feeds: Sequence[Feed]]:
             feed.begin(served)
         self._tasks.hold.begin(nodes=len(alive), standbys=len(standbys))
         delay = time_on_former_period(self._store, self._timeout_factor, cluster_time(self._store, self._clock.now()))
+        delay += time_on_lost_managers(self._store, self._timeout_factor, self._clock.now())
         await self._monitor.expect(alive, standbys, delay)
         await self._tasks.hold.release_later()
 

@@ -3,12 +3,15 @@
 `python -m tests.support.node_sim MODE 0-1999` runs a range of seeds.
 """
 
+import shutil
 from dataclasses import replace
 from itertools import permutations
 
 import pytest
 
-from core.model import Role
+from core.model import NodeState, Role
+from manager.diagnosis.cluster import of_objects
+from manager.finding import Code
 from tests.support.node_sim.modes import MODES, run_seed
 from tests.support.node_sim.world import World, simulated
 
@@ -74,3 +77,40 @@ def test_new_manager_at_a_lost_managers_address_is_not_stopped_by_its_own_cluste
         assert new.manager is not None
         m1.start()
         assert world.accepts_changes(world.await_leader(part=1))
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_worker_that_tries_the_lost_managers_first_is_not_marked_as_down_after_a_recovery(seed: int) -> None:
+    with simulated(seed) as world:
+        (*lost, survivor), (worker,) = world.form(managers=5, workers=1)
+        world.cut(pair for pair in permutations(world.hosts, 2) if {*pair} & {*lost})
+        for host in lost:
+            host.power_off()
+        world.run(world.rng.uniform(5, 15))
+        tasks = worker.running_tasks
+        world.force_new_cluster(survivor)
+        store = survivor.manager.store
+        world.run(1)
+        world.wait("w1 is up or down", lambda: store.node(worker.id).status.state is not NodeState.UNKNOWN, 30)
+        assert store.node(worker.id).status.state is NodeState.READY
+        assert {*worker.running_tasks} >= {*tasks}
+
+
+def test_lost_manager_that_has_joined_again_is_no_longer_reported() -> None:
+    with simulated(1) as world:
+        (m1, m2, m3), _ = world.form(managers=3, workers=0)
+        for host in (m2, m3):
+            host.power_off()
+        world.force_new_cluster(m1)
+
+        def reported() -> list[str]:
+            findings = of_objects(m1.manager.store, world.now())
+            return [item.message for item in findings if item.code is Code.REMOVED_MANAGER]
+
+        m2.start()
+        world.wait("m2 is reported", reported, 25)
+        m2.power_off()
+        shutil.rmtree(m2.folder)
+        again = world.join("m2", Role.WORKER, m1, ip=m2.ip)
+        world.wait("m2 has a session", lambda: again.agent.connected, 5)
+        assert reported() == []

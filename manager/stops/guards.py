@@ -239,7 +239,7 @@ def successor(stop: Stop) -> Wait | None:
 
 def parallelism(stop: Stop) -> Wait | None:
     """Let no more replicas be down than an update would."""
-    limit = _limit_of_down_slots(stop)
+    limit = _limit_of_down_slots(stop) if stop.task.slot else 0  # a global task that leaves gets no successor
     if limit and len(list(islice(_restarting_slots(stop), limit))) == limit:
         return Wait(Awaited.OTHER_TASKS, f"other replicas are still starting, and the parallelism is {limit}")
     return None
@@ -247,7 +247,8 @@ def parallelism(stop: Stop) -> Wait | None:
 
 def last_task(stop: Stop) -> Wait | None:
     """Keep the last task that serves while another replica starts, unless the update takes all replicas at once."""
-    if not 0 < _limit_of_down_slots(stop) < replicas_of(stop.service):
+    replicas = replicas_of(stop.service) if stop.task.slot else len(stop.view.slots(stop.service.id))
+    if not 0 < _limit_of_down_slots(stop) < replicas:
         return None
     others = (task for task in stop.view.tasks_of_service(stop.service.id) if task.id != stop.task.id)
     if any(serves(stop.view, task) for task in others) or not any(_restarting_slots(stop)):
@@ -395,7 +396,7 @@ def stops_without_successor(view: View, service: Service, reason: StopReason) ->
 def _limit_of_down_slots(stop: Stop) -> int:
     """Return how many slots may be down at a time; 0 if there is no limit, or if this stop takes no slot down."""
     view = stop.view
-    if not stop.task.slot or not is_safe(view, stop.service) or not serves(view, stop.task):
+    if not is_safe(view, stop.service) or not serves(view, stop.task):
         return 0
     if members.quorum_of(stop.service) or any(serves(view, other) for other in _successors(stop)):
         return 0

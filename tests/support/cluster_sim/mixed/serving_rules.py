@@ -4,7 +4,7 @@ A service with a quorum serves while two members do.
 """
 
 from core.clock import SECOND
-from core.model import Availability, Node, Task, TaskState
+from core.model import Node, Task, TaskState
 from manager.state.store import Commit
 from tests.support.cluster_sim.mixed import room
 from tests.support.cluster_sim.mixed.addresses import Addresses
@@ -120,10 +120,12 @@ class ServingRules:
         if replicas == 1:
             return "" if spec.name in LISTENERS else "the restart of a worker"  # it has no clients
         gaps = {place for place in self._excused_gaps if place[0] == spec.name}
-        if spec.name == GLOBAL:  # no other node can fill the place of one that has a fault or is drained
+        # A drain can take the node of a slot that an update has just stopped.
+        tasks = self._world.view.tasks_of_service(task.service_id)
+        evicted = {place_of(other) for other in tasks if other.node_id and self._announcements.has_final_stop(other)}
+        gaps |= evicted - {place_of(other) for other in (task, *self._addresses.tasks_of(spec.name))}
+        if spec.name == GLOBAL:  # no other node can fill the place of one with a fault
             gaps |= {(GLOBAL, node_id) for node_id in self._world.agents if self._faults.affect(node_id)}
-            drained = [node for node in self._world.view.nodes() if node.spec.availability is Availability.DRAIN]
-            gaps |= {(GLOBAL, node.id) for node in drained if room.meets_placement(node, spec.task)}
             gaps.discard(place_of(task))
         return "the restart of the only replica left" if len(gaps) >= replicas - 1 else ""
 

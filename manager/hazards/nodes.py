@@ -16,7 +16,8 @@ from manager.rules.bindings import moves_on_drain, policy_of, users_of
 from manager.rules.data import unbound_data
 from manager.rules.nodes import hostname_of, is_silent
 from manager.rules.paths import is_only_place
-from manager.rules.tasks import holds_slot, is_live
+from manager.rules.tasks import awaits_stop_of, holds_slot, is_live, neighbours
+from manager.rules.waits import may_still_run
 from manager.state.store import View
 from manager.storage.paths import advice
 from manager.storage.volumes.problems import homed_on
@@ -96,10 +97,17 @@ def _data_of_drain(view: View, node: Node) -> Iterator[Hazard]:
 
 def _running_twice(view: View, node: Node) -> Iterator[Hazard]:
     """Yield a hazard about the tasks that wait for a silent node, because a drain ends this wait."""
-    tasks = _tasks_on(view, node) if is_silent(node) else ()
-    if names := {service.spec.name for service, task in tasks if holds_slot(task) and _only_moves(view, task)}:
+    tasks = view.tasks_of_node(node.id) if is_silent(node) else ()
+    if names := {task.service_name for task in tasks if _is_awaited(view, task) and _only_moves(view, task)}:
         message = f"{hostname_of(node)} is down, and cannot stop its tasks: unless it is off, these then run twice"
         yield Hazard(HazardCode.SECOND_WRITER, f"{message}: {listed(names)}")
+
+
+def _is_awaited(view: View, task: Task) -> bool:
+    """Return whether the task has its slot, or is being stopped for a successor that waits for its end."""
+    if holds_slot(task):
+        return True
+    return may_still_run(view, task) and any(awaits_stop_of(other, task) for other in neighbours(view, task))
 
 
 def _only_moves(view: View, task: Task) -> bool:

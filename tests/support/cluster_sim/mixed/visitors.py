@@ -4,7 +4,8 @@ No broken version fails most of them for more than 30 s before its revert begins
 outage, or a fault or a new leader hides it. No release passes that has made them all fail or hang.
 
 A second deployment may be the repair, and the errors of the first say nothing about it. So the time counts again from
-that deployment, and from when the tasks of the first have lost their clients.
+that deployment, and from when the tasks of the first have lost their clients. If these stop first, the time begins
+10 s later, because the watch lets their clients reconnect.
 """
 
 from itertools import count
@@ -12,7 +13,7 @@ from itertools import count
 from core.clock import SECOND
 from core.model import Task
 from core.model.requests import RequestOutcome
-from core.settings.releases import State
+from core.settings.releases import Method, State
 from manager.rules.releases import is_past_watch, unpacked
 from manager.workloads.autoscaler.readings import PERIOD, TaskLoad
 from tests.support.cluster_sim.mixed.addresses import Addresses
@@ -27,6 +28,7 @@ _NOTICED_AFTER = 15
 _LONGEST_HARM = 30
 _LONGEST_HARM_ON_UNKNOWN_PATHS = 90
 _LEARNT_AFTER = 5
+_RECONNECTED_AFTER = 10
 _FAILURES = {Image.ERRORS: RequestOutcome.SERVER_ERROR, Image.HANGING: RequestOutcome.NO_RESPONSE}
 
 
@@ -64,8 +66,9 @@ class Visitors:
             self._led_since = self._world.cluster.led_since
             self._worked = self._unexcused = 0
         if successes < len(outcomes) and self._judged != (judged := self._judged_now()):
+            has_replaced_them = self._judged == (judged[0], True)
             self._judged = judged
-            self._unexcused = 0
+            self._unexcused = -_RECONNECTED_AFTER if has_replaced_them and self._stops_first() else 0
         self._worked += successes == len(outcomes) and self._is_after_success()
         self._world.visitors_fail = successes < len(outcomes)
         self._failures = 0 if successes else self._failures + 1
@@ -91,6 +94,10 @@ class Visitors:
             if any(version_and_image(task.spec) not in own for task in self._addresses.tasks_of(name)):
                 return release.number, True
         return release.number, False
+
+    def _stops_first(self) -> bool:
+        plans = (member.plan for member in self._world.newest_release().services if member.name in (WEB, API))
+        return any(plan and plan.method == Method.STOP_FIRST for plan in plans)
 
     def _is_after_success(self) -> bool:
         return self._world.newest_release().state == State.SUCCEEDED

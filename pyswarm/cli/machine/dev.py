@@ -136,7 +136,7 @@ _add_host_command("reconnect", "Reconnect HOST to the network.", Host.reconnect)
 _add_host_command("freeze", "Suspend all processes of HOST.", Host.freeze)
 _add_host_command("thaw", "Resume the processes of HOST.", Host.thaw)
 _add_host_command("poweroff", "Kill all processes of HOST at once, but keep its disk.", Host.poweroff)
-_add_host_command("powercut", "Like poweroff, but HOST loses the data that it has not synced.", Host.cut_power)
+_add_host_command("powercut", "Like poweroff, but HOST loses unsynced data. Needs `up --disk-size`.", Host.cut_power)
 _add_host_command(
     "poweron",
     "Start HOST and its Docker Engine. If HOST is a node, also start pyswarm's daemon, with its default flags. "

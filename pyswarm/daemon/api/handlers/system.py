@@ -150,9 +150,7 @@ def quorum_warnings(nodes: Collection[Node]) -> list[str]:
         return []
     if reachable == len(managers):
         return [_TWO_MANAGERS]
-    repair = "Repair the disks of" if any(node.has_hung_disk for node in nodes if node.manager) else "Restart"
     return [
         f"WARNING: {reachable} of {len(managers)} managers can be reached: one more failure stops all changes. "
-        f"{repair} the unreachable managers, or remove them with `pyswarm node demote` and `pyswarm node rm` and "
-        "add new ones."
+        "`pyswarm status` says how to repair or replace the others."
     ]

@@ -1,11 +1,8 @@
 """Warnings if the failure of one more manager would lose the quorum."""
 
-from dataclasses import replace
-
 import pytest
 
-from core.model import ManagerStatus, Node, NodeDescription, NodeReport, Reachability
-from core.model.status import ReportCode
+from core.model import ManagerStatus, Node, Reachability
 from pyswarm.daemon.api.handlers.system import quorum_warnings
 
 
@@ -24,7 +21,7 @@ def test_no_warning_if_the_quorum_survives_one_more_failure(managers: int, reach
 def test_warning_if_one_more_failure_would_lose_the_quorum(managers: int, reachable: int) -> None:
     (warning,) = quorum_warnings(nodes(managers, reachable))
     assert f"{reachable} of {managers} managers can be reached: one more failure stops all changes" in warning
-    assert "`pyswarm node demote`" in warning
+    assert "`pyswarm status`" in warning
 
 
 @pytest.mark.parametrize("managers", [0, 1])
@@ -35,9 +32,3 @@ def test_no_warning_for_fewer_than_two_managers(managers: int) -> None:
 def test_two_managers_cause_a_warning() -> None:
     (warning,) = quorum_warnings(nodes(2, 2))
     assert "Add a third, or demote one" in warning
-
-
-def test_no_restart_is_advised_for_a_disk_that_hangs():
-    hung = NodeDescription(reports=(NodeReport(ReportCode.HUNG_DISK),))
-    (warning,) = quorum_warnings([replace(node, description=hung) for node in nodes(3, 2)])
-    assert "Repair the disks of the unreachable managers" in warning

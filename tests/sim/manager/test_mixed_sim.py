@@ -52,7 +52,7 @@ def test_broken_versions_do_not_serve_for_long(seed: int) -> None:
 
 
 @pytest.mark.release
-@pytest.mark.parametrize("seed", [209, 295, 300, 362, 413, 530, 598, 689, 734, 1071, 1093, 1353, 1423])
+@pytest.mark.parametrize("seed", [209, 295, 300, 362, 413, 530, 598, 689, 734, 1071, 1093, 1353, 1423, 1648])
 def test_earlier_failures_with_broken_versions_do_not_return(seed: int) -> None:
     check(BrokenSimulation(seed), f"--broken {seed}")
 

@@ -73,11 +73,14 @@ class Announcements:
         return any(member.plan.method == Method.STOP_FIRST for member in self._planned_updates(task))
 
     def _is_in_announced_update(self, task: Task) -> bool:
-        """A service that a user has scaled to one replica since the plan may stop first too, as the manual says."""
-        spec = self._view.service(task.service_id).spec
+        """A service that has got one replica since the plan, by scaling or a revert, stops first too."""
+        service = self._view.service(task.service_id)
+        spec = service.spec
+        undoes_scaling = service.release.is_revert and service.previous_spec and service.previous_spec.replicas != 1
         for member in self._planned_updates(task):
             stops_first = must_run_once(spec) or member.plan.method == Method.STOP_FIRST
-            if member.plan.has_outage or (stops_first and spec.replicas == 1 != member.replicas):
+            has_become_single = spec.replicas == 1 and (member.replicas != 1 or undoes_scaling)
+            if member.plan.has_outage or (stops_first and has_become_single):
                 return True
         return False
 

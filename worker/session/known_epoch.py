@@ -1,5 +1,6 @@
 """The newest epoch that this node knows. It is stored, so that the node never goes back to a replaced cluster."""
 
+import asyncio
 import json
 from collections.abc import Callable
 from pathlib import Path
@@ -8,6 +9,8 @@ from core.epochs import FIRST_EPOCH, Epoch
 from core.errors import LEAVE_DELETES, FailedPrecondition
 from core.files import replace_private_file
 from core.logs import logger
+
+RETRY_SECONDS = 5.0
 
 log = logger("worker.session")
 
@@ -21,6 +24,7 @@ class KnownEpoch:
         """Whether this node's tasks and log are those of an earlier epoch."""
         self.is_manager = is_manager
         self._path = path
+        self._write_failed = asyncio.Event()
         if path is not None and path.exists():
             self._load(path)
 
@@ -50,6 +54,13 @@ class KnownEpoch:
         if number > self.epoch.number or self.is_superseded:
             self._save(Epoch(number), is_superseded=False)
 
+    async def keep_stored(self) -> None:
+        """Repeat a write that has failed, as on a full disk. Run until cancelled."""
+        while True:
+            await self._write_failed.wait()
+            await asyncio.sleep(RETRY_SECONDS)
+            self._save(self.epoch, self.is_superseded)
+
     def _load(self, path: Path) -> None:
         try:
             fields = json.loads(path.read_text())
@@ -67,4 +78,8 @@ class KnownEpoch:
         try:
             replace_private_file(self._path, json.dumps(fields).encode())
         except OSError as error:  # with a full disk, the node must obey all the same
-            log.error("cannot store the cluster's epoch; a restart would lose it", reason=str(error))
+            if not self._write_failed.is_set():
+                log.error("cannot store the cluster's epoch yet; a restart would lose it", reason=str(error))
+            self._write_failed.set()
+        else:
+            self._write_failed.clear()

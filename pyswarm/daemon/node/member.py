@@ -39,7 +39,6 @@ from pyswarm.daemon.node.repository_keys import ManagerRestic
 from pyswarm.daemon.node.role import ManagerRole
 from pyswarm.daemon.node.shared_host import SharedHost
 from pyswarm.daemon.node.state import Membership, StateDir
-from pyswarm.daemon.node.stored_epoch import keep_epoch_stored
 from pyswarm.daemon.node_api import ManagerPeer
 from pyswarm.daemon.usage_history.database import UsageDatabase
 from pyswarm.daemon.versions import PYSWARM_VERSION
@@ -375,7 +374,7 @@ class Member:
 
     def _run(self) -> None:
         self._spawn("the agent", self._agent.run)
-        self._spawn("the storing of the epoch", partial(keep_epoch_stored, self._known_epoch, self._state.epoch))
+        self._spawn("the storing of the epoch", self._known_epoch.keep_stored)
         self._spawn("the search for moved managers", self._try_given_managers)
         self._spawn("the check of other programs' devices and routes", self._host.run)
         self._spawn("the repair of networks", self._networks.run)

@@ -4,8 +4,7 @@ from pathlib import Path
 import pytest
 
 from core.epochs import Epoch
-from pyswarm.daemon.node.stored_epoch import RETRY_SECONDS, keep_epoch_stored
-from worker.session.known_epoch import KnownEpoch
+from worker.session.known_epoch import RETRY_SECONDS, KnownEpoch
 
 RECOVERED = Epoch(5, "founder", ("192.0.2.1:2377",))
 
@@ -14,7 +13,7 @@ RECOVERED = Epoch(5, "founder", ("192.0.2.1:2377",))
 async def test_epoch_is_stored_once_when_the_disk_works_again(tmp_path: Path, is_manager, is_superseded) -> None:
     path = tmp_path / "missing" / "epoch.json"
     known = KnownEpoch(path, lambda: is_manager)
-    keeping = asyncio.create_task(keep_epoch_stored(known, path))
+    keeping = asyncio.create_task(known.keep_stored())
     known.supersede(RECOVERED)
     if not is_superseded:
         known.enter(RECOVERED.number)

@@ -18,7 +18,7 @@ from manager.rules.handover import common_ports
 from manager.rules.host_ports import NO_FREE_NODE, needs_ports_of_old_tasks
 from manager.rules.nodes import hostname_of
 from manager.rules.sidecars import is_sidecar, main_of, members_of
-from manager.rules.tasks import may_have, replaces_tasks, satisfies
+from manager.rules.tasks import holds_slot, may_have, replaces_tasks, satisfies
 from manager.rules.update_order import has_local_data, starts_first
 from manager.state.store import View
 from manager.stops.gate import why_must_stay
@@ -190,7 +190,10 @@ def rebalanced_tasks(view: View, proposal: Proposal) -> Iterator[Hazard]:
         waits = filter(None, (why_must_stay(view, task, StopReason.REBALANCE) for task in tasks))
         if job := next((wait for wait in waits if wait.awaited is Awaited.JOB), None):
             yield Hazard(HazardCode.LEFT_OVER, f"{name} stays where it is: {job.text}", service=name)
-        elif len(tasks) == 1 and not proposal.starts_first and _may_move_stop_first(view, service, tasks[0]):
+            continue
+        # A task that is still starting may be moved later.
+        tasks = tasks or list(filter(holds_slot, view.tasks_of_service(service.id)))
+        if len(tasks) == 1 and not proposal.starts_first and _may_move_stop_first(view, service, tasks[0]):
             interrupted.append(name)
     message = (
         f"down for a moment, if the rebalance moves the only task: {listed(interrupted)}. If two tasks may run at the "

@@ -29,8 +29,9 @@ def outage_without_node(view: View, release: Release, service: Service, now: int
     earlier = GroupChange(view, release, name, specs=specs)
     if earlier.runs_once or new.requirements == earlier.requirements:
         return None
-    # A global service may leave some nodes on purpose, but not all.
-    kept = set(earlier.slots).intersection(new.slots or earlier.slots)
+    # A global service may leave some nodes on purpose, but not all. A user may have scaled a service up again.
+    wanted = {*(new.slots or earlier.slots), *(slot for slot, tasks in down.items() if tasks)}
+    kept = wanted.intersection(earlier.slots)
     reasons = {slot: _why_no_node(new, slot, tasks, now) for slot, tasks in down.items() if slot in kept}
     if not any(reasons.values()):
         return None

@@ -12,7 +12,7 @@ QUICK_SEEDS = (10, 18, 22, 47)
 """They have a tight cluster, a mistyped constraint and tag, a deployment in a watch, and a rebalanced migration."""
 MERGE_SEEDS = 20
 """The suite `release` runs the higher ones."""
-EARLIER_FAILURES = (47, 48, 59, 150, 241, 248, 256, 268, 282, 367, 401, 606, 664, 906, 948, 978)
+EARLIER_FAILURES = (47, 48, 59, 91, 150, 241, 242, 248, 256, 261, 268, 282, 307, 367, 401, 606, 664, 906, 948, 978)
 EARLIER_FAILURES += (1032, 1058, 1100, 1140, 1153, 1190, 1270, 1386, 1739, 1775, 1951, 1971)
 """These seeds have failed with equal nodes."""
 

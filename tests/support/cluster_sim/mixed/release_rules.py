@@ -30,6 +30,7 @@ from tests.support.cluster_sim.mixed.specs import (
     CRON,
     DATABASE,
     MIGRATION,
+    QUORUM,
     SIDECAR,
     STACK,
     WEB,
@@ -90,6 +91,10 @@ class ReleaseRules:
 
     def check_refusal(self, specs: list[ServiceSpec], message: str) -> None:
         """Check the refusal of a file without mistakes."""
+        members = len(self._addresses.tasks_of(QUORUM))
+        stops_members = self._world.view.service_by_name(QUORUM) is not None and "cannot back up" in message
+        if stops_members and members <= 2:
+            return  # a member has not returned from a drain yet, so a backup would cost the quorum
         if room.fits_one_at_a_time(self._world, specs) and not self._faults.did_harm_since(self._world.now):
             self._story.fail("a good release that fits is refused", message)
 

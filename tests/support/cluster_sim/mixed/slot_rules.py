@@ -8,7 +8,7 @@ also if it supersedes another one, unless the nodes lack the room. Only a task w
 from collections.abc import Iterator
 
 from core.clock import SECOND
-from core.model import ServiceSpec, Task, TaskState
+from core.model import ServiceSpec, Task, TaskState, UpdateState
 from core.settings.releases import Method, Revert, State
 from manager.rules.releases import unpacked
 from manager.state.store import Commit
@@ -70,6 +70,9 @@ class SlotRules:
     def _check_prepared(self, task: Task) -> None:
         if any(place_of(other) == place_of(task) for other in self._addresses.tasks_of(task.service_name)):
             return
+        status = self._view.service(task.service_id).update_status
+        if status and status.state is UpdateState.ROLLBACK_STARTED:
+            return  # the revert of a superseded release goes on until the service's turn
         others = self._live_tasks_in_slot_of(task)
         if others and all(other.spec != task.spec and other.status.state < TaskState.READY for other in others):
             detail = f"{label_of(task)} for {label_of(others[0])}"

@@ -68,6 +68,7 @@ async def show_builder(request: web.Request) -> web.Response:
     For an admin, it is this node. For a deployer, [it depends](images.md#builds-of-deployers) on `stack` and
     `platform`.
     """
+    control(request)  # refuses the request on a worker
     info = await node_of(request).engine_info() or without_engine()
     name, architecture = str(info["Name"]), architecture_name(str(info["Architecture"]))
     return json_response(api.Builder(Name=name, Architecture=architecture, HasEngine=executor_of(info) == DOCKER))
